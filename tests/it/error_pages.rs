@@ -139,6 +139,45 @@ fn responds_itself_without_a_default_backend() {
 }
 
 #[test]
+fn a_protected_application_renders_no_page_for_a_client_that_it_is_hidden_from() {
+    let (app, api, pages) = (Backend::echo(), failing(), pages());
+    let office = ("allowlist-source-range", "192.0.2.0/24");
+    let closed = ("allowlist-source-range", "nowhere");
+    let errors = ("custom-http-errors", "403,404,503");
+    let by_app = [errors, ("default-backend", "web")];
+    let of_api = |name: &str, host: &str, annotations: &[(&str, &str)]| {
+        let ingress = Ingress::new(name, host).path("Prefix", "/404", "api");
+        annotations.iter().fold(ingress, |ingress, (name, value)| ingress.annotation(name, value))
+    };
+    let two_hosts = ingress("hosts", &[&by_app[..], &[office]].concat()).yaml()
+        + "  - {host: other.example, http: {paths: [{pathType: Prefix, path: /, \
+           backend: {service: {name: api, port: {number: 80}}}}]}}\n";
+    let gateway = Setup::new()
+        .service("web", &[app.address()])
+        .service("api", &[api.address()])
+        .service("pages", &[pages.address()])
+        .ingress(&ingress("paths", &[&by_app[..], &[office]].concat()).path("Prefix", "/404", "api"))
+        .ingress(&ingress("closed", &[&by_app[..], &[closed]].concat()))
+        .manifest(two_hosts)
+        .ingress(&ingress("sibling", &[office]))
+        .ingress(&of_api("sibling-api", "sibling.example", &by_app))
+        .ingress(&ingress("snippet", &[("server-snippet", "deny all;")]))
+        .ingress(&of_api("snippet-api", "snippet.example", &by_app))
+        .ingress(&ingress("apart", &[errors, ("default-backend", "pages"), closed]))
+        .ingress(&ingress("public", &[]))
+        .ingress(&of_api("public-api", "public.example", &[&by_app[..], &[office]].concat()))
+        .start();
+    for (name, status) in
+        [("paths", 403), ("closed", 503), ("other", 403), ("sibling", 404), ("snippet", 403)]
+    {
+        assert_eq!(get(&gateway, &format!("{name}.example"), "/404").0, status, "{name}");
+    }
+    assert_eq!(app.connections(), 0);
+    assert_eq!(get(&gateway, "apart.example", "/"), page(503));
+    assert_eq!(get(&gateway, "public.example", "/404"), (200, "GET /".into()));
+}
+
+#[test]
 fn discards_large_error_responses() {
     let endless = Backend::on_request(|request, wire| {
         let _ = wire.send("HTTP/1.1 500 Error\r\nTransfer-Encoding: chunked\r\n\r\n6\r\nsecret\r\n");

@@ -1,5 +1,8 @@
 //! `explain` predicts what real requests get, and has no effect on them.
 
+use std::collections::BTreeSet;
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use portcullis::testing::backend::{Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::grpc::Grpc;
@@ -8,6 +11,10 @@ use serde_json::{Value, json};
 use crate::gateway::{Gateway, Setup};
 use crate::launcher::portcullis;
 use crate::manifests::Ingress;
+use crate::oidc::provider::Provider;
+use crate::properties::client::{PASSWORD, USERS};
+use crate::properties::objects::{Namespace, yaml};
+use crate::tokens::Issuer;
 use crate::verdicts::{GATEWAY_API, site};
 
 /// Returns exit code, standard output and standard error.
@@ -77,6 +84,74 @@ fn predicts_the_status_of_real_requests() {
     assert_eq!(serde_json::from_str::<Value>(&run_against(&gateway, &office).1).unwrap()["state"], "works");
     let (code, _, error) = run_against(&gateway, &["explain", "ftp://office.test.example"]);
     assert!(code == 2 && error.contains("expected a URL such as"), "{error}");
+}
+
+#[test]
+fn predicts_the_status_for_every_pair_of_access_rules() {
+    const KEY: &str = "0123456789-of-ann";
+    let (backend, issuer, provider) = (Backend::echo(), Issuer::start(), Provider::start());
+    let login = provider.issuer();
+    // The service allows all: `explain` cannot know its decision.
+    let rules: [(&[(&str, &str)], Option<String>); 7] = [
+        (&[("allowlist-source-range", "127.0.0.1")], None),
+        (&[("allowlist-source-range", "192.0.2.0/24")], None),
+        (&[("api-key-secret", "keys")], Some(format!("X-API-Key: {KEY}"))),
+        (
+            &[("jwt-issuer", &issuer.url), ("jwt-audiences", "shop"), ("jwt-source", "header X-Token")],
+            Some(format!("X-Token: {}", issuer.token(json!({})))),
+        ),
+        (&[("auth-type", "basic"), ("auth-secret", "users")], Some(format!("Authorization: {PASSWORD}"))),
+        (&[("auth-url", "http://web.default.svc.cluster.local/")], None),
+        (
+            &[("oidc-issuer", &login), ("oidc-secret", "login"), ("oidc-allow", "sub")],
+            Some("Accept: text/html".into()),
+        ),
+    ];
+    let namespace = Namespace { name: "default".into(), year: 2025 };
+    let mut objects = vec![
+        namespace.secret("keys", json!({"ann": KEY})),
+        namespace.secret("users", json!({"auth": USERS})),
+        namespace.secret("login", Provider::secret("shop")),
+    ];
+    let mut hosts = Vec::new();
+    for (first, second) in (0..rules.len()).flat_map(|first| (first..rules.len()).map(move |it| (first, it)))
+    {
+        for (satisfy, is_fixed) in [("all", false), ("any", false), ("any", true)] {
+            let host = format!("{first}-{second}-{satisfy}-{is_fixed}.test.example");
+            let mut route = namespace.route(&host, None, Some(&host));
+            for (name, value) in [rules[first].0, rules[second].0].concat() {
+                route.annotate(name, value);
+            }
+            if is_fixed {
+                route.annotate("fixed-response-status", "204");
+            }
+            objects.push(route.annotate("satisfy", satisfy).path("Prefix", "/", "web").object());
+            hosts.push((host, [&rules[first].1, &rules[second].1]));
+        }
+    }
+    let gateway = Setup::new().service("web", &[backend.address()]).manifest(yaml(&objects)).start();
+
+    let mut seen = BTreeSet::new();
+    for (host, [first, second]) in hosts {
+        let both = first.iter().chain(second.iter().filter(|_| first != second));
+        let choices = BTreeSet::from([vec![], Vec::from_iter(first), Vec::from_iter(second), both.collect()]);
+        for (fields, scheme) in choices.iter().flat_map(|fields| [(fields, "http"), (fields, "https")]) {
+            let lines: String = fields.iter().map(|field| format!("{field}\r\n")).collect();
+            let mut client = if scheme == "https" { gateway.tls_client(&host) } else { gateway.client() };
+            let status = client.ask(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{lines}\r\n")).status;
+            let encoded =
+                |field: &&String| format!("&header={}", utf8_percent_encode(field, NON_ALPHANUMERIC));
+            let query: String = fields.iter().map(encoded).collect();
+            let explained = gateway.api(&format!("explain?client=127.0.0.1&url={scheme}://{host}/{query}"));
+            assert_eq!(
+                explained["status"].as_u64().unwrap_or(200),
+                u64::from(status),
+                "{fields:?} {explained:#}"
+            );
+            seen.insert(status);
+        }
+    }
+    assert_eq!(Vec::from_iter(seen), [200, 204, 302, 401, 403]);
 }
 
 #[test]

@@ -81,6 +81,7 @@ mod policy;
 mod properties;
 mod proxy_command;
 mod proxy_protocol;
+mod readings;
 mod request_buffering;
 #[path = "../support/required.rs"]
 mod required;
@@ -88,6 +89,7 @@ mod responses;
 mod restart;
 mod retries;
 mod revocation;
+mod revoked_credentials;
 mod rewrites;
 mod rotation;
 mod routing;

@@ -7,6 +7,7 @@ mod access;
 pub mod client;
 mod isolation;
 pub mod objects;
+mod paths;
 mod servers;
 
 use std::collections::BTreeMap;

@@ -5,9 +5,10 @@ use std::fmt;
 use portcullis_base::diagnostics::Short;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::{Networks, SourceRanges};
-use portcullis_snapshot::api_keys::ApiKeyAuth;
+use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::client_auth::{ClientAuth, VerifyClient};
 use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::guards::Guard;
 use portcullis_snapshot::hosts::{RouteAction, RoutePolicy};
 use portcullis_snapshot::oidc::OidcLogin;
 use portcullis_snapshot::subrequests::server::Server;
@@ -34,11 +35,7 @@ pub struct Access<'a> {
 enum Rule<'a> {
     Certificate(&'a ClientAuth),
     Addresses(&'a SourceRanges),
-    ApiKey(&'a ApiKeyAuth),
-    Token(&'a TokenAuth),
-    Password,
-    External(&'a Server),
-    Login(&'a OidcLogin),
+    Authentication(&'a AuthRule),
     /// An `ExternalAuth` filter; `None` if its Service cannot be resolved.
     Filter(Option<&'a ClusterKey>),
     Snippet,
@@ -53,46 +50,39 @@ pub struct RuleJson {
 
 impl<'a> Access<'a> {
     pub fn of(host: &'a ServedHost, served: &'a ServedRoute) -> Self {
-        let policy = &*served.route.policy;
-        let sources = policy.sources.as_deref();
         let mut access = Self::default();
-        access
-            .required
-            .extend(host.client_auth.as_deref().filter(|it| denies_clients(it)).map(Rule::Certificate));
-
-        let mut own: Vec<_> = sources.map(Rule::Addresses).into_iter().collect();
-        own.extend(policy.api_keys.as_deref().map(Rule::ApiKey));
-        own.extend(policy.token.as_deref().map(Rule::Token));
-        own.extend(policy.auth.as_ref().map(|_| Rule::Password));
-        own.extend(policy.external_auth.as_ref().map(|auth| Rule::External(&auth.server)));
-        own.extend(policy.oidc.as_deref().map(Rule::Login));
-        // A redirect precedes them.
-        if matches!(served.route.action, RouteAction::Redirect(_)) {
-            own.clear();
+        let (mut filters, mut has_snippet) = (Vec::new(), host.has_snippet);
+        let is_redirected = matches!(served.route.action, RouteAction::Redirect(_));
+        let of_host = host.client_auth.as_deref().map(Guard::ClientCertificate);
+        for guard in of_host.into_iter().chain(served.route.guards()) {
+            match guard {
+                Guard::ClientCertificate(auth) => {
+                    access.required.extend(denies_clients(auth).then_some(Rule::Certificate(auth)))
+                }
+                // A redirect precedes them.
+                Guard::Addresses(_) | Guard::Authentication(_) | Guard::AnyOf(..) if is_redirected => {}
+                Guard::Addresses(sources) => access.required.push(Rule::Addresses(sources)),
+                Guard::Authentication(rule) => access.required.push(Rule::Authentication(rule)),
+                Guard::AnyOf(rules, sources) => {
+                    // Credentials override a denylist, and no client gets in by being missing from it.
+                    let listed = sources.filter(|sources| sources.has_allowlist()).map(Rule::Addresses);
+                    let any: Vec<_> =
+                        listed.into_iter().chain(rules.iter().map(Rule::Authentication)).collect();
+                    if any.len() > 1 { &mut access.alternatives } else { &mut access.required }.extend(any);
+                }
+                Guard::Filter(service) => filters.push(Some(&*service.cluster)),
+                Guard::Script(_) => has_snippet = true,
+                // They apply to all clients alike, and are among the options of the route.
+                Guard::Rate(_) | Guard::Answer(_) | Guard::Closed(_) => {}
+            }
         }
-        let is_choice = policy.either_suffices && policy.authenticates();
-        // Credentials override a denylist, and no client gets in by being missing from it.
-        own.retain(|rule| {
-            !is_choice || !matches!(rule, Rule::Addresses(sources) if !sources.has_allowlist())
-        });
-        if is_choice && own.len() > 1 {
-            access.alternatives = own;
-        } else {
-            access.required.extend(own);
-        }
-
-        let of_listeners = host.listeners().filter_map(|listener| listener.filters.as_deref());
-        let lists =
-            of_listeners.map(|it| it.services.as_deref()).chain(policy.auth_filters.as_deref().map(Some));
-        let mut filters: Vec<_> = Vec::new();
-        for services in lists.take(MAX_FILTERS) {
-            filters.extend(services.is_none().then_some(None));
-            filters.extend(services.into_iter().flatten().map(|service| Some(&*service.cluster)));
+        for of_listener in host.listeners().filter_map(|it| it.filters.as_deref()).take(MAX_FILTERS) {
+            filters.extend(of_listener.services.is_none().then_some(None));
+            filters.extend(of_listener.services.iter().flatten().map(|service| Some(&*service.cluster)));
         }
         filters.sort();
         filters.dedup();
         access.required.extend(filters.into_iter().take(MAX_FILTERS).map(Rule::Filter));
-        let has_snippet = host.has_snippet || policy.snippet.as_ref().is_some_and(|it| !it.is_passive());
         access.required.extend(has_snippet.then_some(Rule::Snippet));
         access
     }
@@ -153,11 +143,8 @@ impl Rule<'_> {
         match self {
             Self::Certificate(_) => "client certificate",
             Self::Addresses(_) => "address",
-            Self::ApiKey(_) => "API key",
-            Self::Token(_) => "token",
-            Self::Password => "password",
-            Self::External(_) | Self::Filter(_) => "external authentication",
-            Self::Login(_) => "login",
+            Self::Authentication(rule) => Guard::Authentication(rule).name(),
+            Self::Filter(_) => "external authentication",
             Self::Snippet => "snippet",
         }
     }
@@ -182,24 +169,7 @@ impl fmt::Display for Rule<'_> {
                 }
                 (None, denied) => write!(f, "The address must not be in {denied}."),
             },
-            Self::ApiKey(auth) => {
-                write!(
-                    f,
-                    "An API key of Secret {} is required in {}.",
-                    auth.secret,
-                    Short(auth.field.as_str())
-                )
-            }
-            Self::Token(auth) => f.write_str(&describe_token(auth)),
-            Self::Password => f.write_str("A user name and password are required."),
-            Self::External(Server::Service(key, _)) => {
-                write!(f, "Service {key} must allow the request (auth-url).")
-            }
-            Self::External(Server::Name(endpoint)) => {
-                write!(f, "The server {endpoint} must allow the request (auth-url).")
-            }
-            Self::External(Server::Variable) => f.write_str("The server in auth-url must allow the request."),
-            Self::Login(login) => f.write_str(&describe_login(login)),
+            Self::Authentication(rule) => f.write_str(&describe_rule(rule)),
             Self::Filter(Some(key)) => write!(f, "Service {key} must allow the request (ExternalAuth)."),
             Self::Filter(None) => {
                 f.write_str("A listener denies all clients: its ExternalAuth filter is invalid.")
@@ -215,12 +185,29 @@ fn named(networks: &Networks) -> String {
     first.join(", ") + all.next().map_or("", |_| " and more")
 }
 
-pub fn describe_login(login: &OidcLogin) -> String {
+pub fn describe_rule(rule: &AuthRule) -> String {
+    match rule {
+        AuthRule::MeshToken(_) => "A token must be valid, if the request has one.".into(),
+        AuthRule::ApiKey(auth) => {
+            format!("An API key of Secret {} is required in {}.", auth.secret, Short(auth.field.as_str()))
+        }
+        AuthRule::Token(auth) => describe_token(auth),
+        AuthRule::Password(_) => "A user name and password are required.".into(),
+        AuthRule::Service(auth) => match &auth.server {
+            Server::Service(key, _) => format!("Service {key} must allow the request (auth-url)."),
+            Server::Name(endpoint) => format!("The server {endpoint} must allow the request (auth-url)."),
+            Server::Variable => "The server in auth-url must allow the request.".into(),
+        },
+        AuthRule::Oidc(login) => describe_login(login),
+    }
+}
+
+fn describe_login(login: &OidcLogin) -> String {
     let rules: Vec<_> = login.conditions.iter().map(ToString::to_string).collect();
     format!("A login at {} is required, by a user with {}.", login.client.provider.issuer, rules.join(", "))
 }
 
-pub fn describe_token(auth: &TokenAuth) -> String {
+fn describe_token(auth: &TokenAuth) -> String {
     let audience = match &auth.audiences {
         Audiences::Any => "any audience".into(),
         Audiences::OneOf(audiences) => format!("the audience {}", audiences.join(" or ")),

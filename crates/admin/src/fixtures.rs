@@ -168,6 +168,7 @@ impl Gateway {
             conditional: None,
             created: None,
             kind: Kind::Ingress,
+            withheld: Box::default(),
             stats: Arc::default(),
         });
         let stats = route.stats.clone();
@@ -178,6 +179,7 @@ impl Gateway {
             tls: None,
             pattern: pattern.clone(),
             routes: PathMap::new(routes),
+            guard_index: Default::default(),
             unmatched: None,
             has_tls: true,
             client_auth: None,
@@ -202,6 +204,7 @@ impl Gateway {
             tls: None,
             pattern: known.pattern.clone(),
             routes: PathMap::new(routes),
+            guard_index: Default::default(),
             unmatched: None,
             has_tls: known.has_tls,
             client_auth: None,

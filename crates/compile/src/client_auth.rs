@@ -76,7 +76,7 @@ impl ClientAuths<'_> {
         };
         if deciding.is_some() {
             let auth = check.map_or(ClientAuth::Refused, ClientAuth::Checked);
-            let previous = previous.filter(|previous| previous.is_same(&auth));
+            let previous = previous.filter(|previous| ***previous == auth);
             outcome.auth = Some(previous.map_or_else(|| Arc::new(auth), Arc::clone));
         }
         for set in stating {
@@ -206,7 +206,7 @@ impl ClientAuths<'_> {
             // An error here was already reported for the settings, which this policy is built from.
             _ => Some(self.tls.with_client_auth(&authorities).ok()?),
         };
-        let redirect = |location| Redirect { status: http::StatusCode::FOUND, location };
+        let redirect = |location| Redirect { status: http::StatusCode::FOUND, location, is_guard: true };
         Some(ClientCheck {
             verify,
             depth: required.depth.unwrap_or(1),

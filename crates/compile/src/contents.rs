@@ -9,6 +9,7 @@ use portcullis_settings::Settings;
 use portcullis_settings::snippets::header_rules::ResponseRule;
 use portcullis_settings::snippets::places::Place;
 use portcullis_settings::snippets::request_text::split_name;
+use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::external_auth::ExternalAuth;
 use portcullis_snapshot::limits::{Credential, LimitKey, LimitKind};
 use portcullis_snapshot::mirror::{Mirror, Mirrors};
@@ -113,7 +114,8 @@ fn token(effects: &Effects, store: &Store, settings: &Settings, policy: &mut Rou
         Problem::closing(annotation, error.reason(), &error)
     })?;
     let keeps_claims = effects.limits.as_ref().is_some_and(|limits| limits.reads_claims());
-    policy.token = Some(Arc::new(TokenAuth { provider, audiences, source, required, fields, keeps_claims }));
+    let auth = TokenAuth { provider, audiences, source, required, fields, keeps_claims };
+    policy.authentication.set(AuthRule::Token(auth.into()));
     Ok(())
 }
 
@@ -123,7 +125,8 @@ fn api_key(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePol
     let Some(stated) = effects.api_key.as_deref().filter(|_| !is_invalid) else { return Ok(()) };
     let auth =
         api_keys::resolve(stated, store).map_err(|it| Problem::closing(API_KEY_SECRET, it.reason(), &it))?;
-    let unusable = policy.api_keys.insert(auth).keys.unusable;
+    let unusable = auth.keys.unusable;
+    policy.authentication.set(AuthRule::ApiKey(auth));
     if unusable == 0 {
         return Ok(());
     }
@@ -136,7 +139,7 @@ fn users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolic
     let auth =
         auth::resolve(password, store).map_err(|it| Problem::closing(AUTH_SECRET, it.reason(), &it))?;
     let unusable = auth.users.unusable;
-    policy.auth = Some(auth);
+    policy.authentication.set(AuthRule::Password(auth));
     if unusable == 0 {
         return Ok(());
     }
@@ -149,7 +152,8 @@ fn users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolic
 fn login(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
     let Some(login) = &effects.login else { return Ok(()) };
     let auth = external_auth::resolve(login, store, Author::Tenant(settings));
-    policy.external_auth = Some(auth.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
+    let auth = auth.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?;
+    policy.authentication.set(AuthRule::Service(auth));
     let fields = login.request_fields.as_ref();
     let gaps = fields.and_then(|name| header_fields::gaps(name, Place::Request, &login.variables, store));
     gaps.map_or(Ok(()), |message| {
@@ -163,7 +167,8 @@ fn oidc_login(effects: &Effects, store: &Store, settings: &Settings, policy: &mu
     let is_invalid = effects.refusal.is_some_and(|annotation| annotation.starts_with("oidc-"));
     let Some(stated) = effects.oidc.as_deref().filter(|_| !is_invalid) else { return Ok(()) };
     let login = oidc::resolve(stated, store, settings);
-    policy.oidc = Some(login.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?);
+    let login = login.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?;
+    policy.authentication.set(AuthRule::Oidc(login));
     Ok(())
 }
 

@@ -38,6 +38,10 @@ impl Hash for Identity {
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) enum Change {
     RedirectToHttps,
+    /// For a path in `no-tls-redirect-locations`.
+    Unredirected {
+        is_challenge: bool,
+    },
     /// For a guest on a host that its owner closes.
     Closed,
     /// The snippet of a guest, and that of the host.

@@ -198,8 +198,7 @@ impl HostWide {
         policy: &mut Arc<RoutePolicy>,
         derived: &Derived,
     ) -> Option<&'static str> {
-        // Such as the path of ACME challenges.
-        if policy.redirect == HttpsRedirect::Exempt {
+        if policy.is_challenge {
             return None;
         }
         if self.refusal.is_some() && self.is_guest(object) {

@@ -23,6 +23,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::work;
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::ClusterMap;
+use portcullis_snapshot::guards::GuardIndex;
 use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_snapshot::paths::{PathMap, PathMatch};
 use portcullis_snapshot::redirects::{Location, Redirect};
@@ -121,15 +122,17 @@ impl<'a> Hosts<'a> {
         let service = self.settings.default_backend_service.as_ref()?;
         let route = routes::of_default_backend(service, self.policies.plain().clone(), clusters);
         let routes = PathMap::new([(PathMatch::Prefix, route.path.clone(), Arc::new(route))]);
+        let snippet = self.settings.server_snippet.snippet();
         Some(Arc::new(Host {
             pattern: HostPattern::Any,
+            guard_index: GuardIndex::new(&routes, None, snippet.as_deref()),
             routes,
             unmatched: None,
             has_tls: false,
             tls: None,
             client_auth: None,
             passthrough: None,
-            snippet: self.settings.server_snippet.snippet(),
+            snippet,
             location_route: None,
             owner: None,
             tenure: None,
@@ -175,6 +178,7 @@ impl<'a> Hosts<'a> {
         let routes = routes.reserving(&reservations);
         let mut host = Host {
             pattern: pattern.clone(),
+            guard_index: GuardIndex::new(&routes, client_auth.as_deref(), snippet.as_deref()),
             routes,
             unmatched,
             has_tls,
@@ -257,7 +261,11 @@ impl<'a> Hosts<'a> {
         let (HostPattern::Exact(name), None) = (residents.host, residents.origin) else { return None };
         let set = *residents.redirecting.first()?;
         let location = Location::of_host(name.with_or_without_www()?.as_str());
-        let redirect = Redirect { status: Redirect::status(self.settings.http_redirect_code), location };
+        let redirect = Redirect {
+            status: Redirect::status(self.settings.http_redirect_code),
+            location,
+            is_guard: false,
+        };
         let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.into()) };
         guests::claim_rest(residents, claims, claim, found);
         Some(set)

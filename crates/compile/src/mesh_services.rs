@@ -103,6 +103,7 @@ fn route(settings: &Settings, protocol: BackendProtocol) -> Arc<Route> {
         ingress: ObjectName::new("", ""),
         kind: Kind::Service,
         action: RouteAction::Fail,
+        withheld: Box::default(),
         fallback: None,
         rewrite: None,
         policy: Arc::new(RoutePolicy { protocol, ..defaults }),

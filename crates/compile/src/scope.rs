@@ -133,7 +133,6 @@ impl Scope {
                 }
                 Subject::Object(_)
                 | Subject::Refusal(_)
-                | Subject::Misplaced(_)
                 | Subject::Settings
                 | Subject::RouteDefaults
                 | Subject::DefaultCertificate

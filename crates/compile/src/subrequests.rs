@@ -135,7 +135,7 @@ impl Check<'_> {
             matches!(route.action, RouteAction::Forward(_) | RouteAction::Split(_) | RouteAction::Respond(_))
         }) {
             let visit = Visit { site, host: example_name(&route.host), route: route.clone() };
-            if let Some(auth) = &route.policy.external_auth {
+            if let Some(auth) = route.policy.authentication.service() {
                 self.subrequest(&visit, Purpose::Login(&auth.url), &auth.server, &auth.method);
             }
             if let Some(mirror) = route.policy.mirror.as_ref().and_then(|mirrors| mirrors.target.as_ref()) {
@@ -168,7 +168,7 @@ impl Check<'_> {
     /// Whether the logins that follow a first subrequest exceed the limit, as those of two routes that ask each other do.
     fn is_endless(&mut self, first: Visit) -> bool {
         let next = |visit: Visit, _| {
-            let auth = visit.route.policy.external_auth.as_ref()?;
+            let auth = visit.route.policy.authentication.service()?;
             self.resolve(&visit, Purpose::Login(&auth.url), &auth.server, &auth.method)?.1
         };
         (0..MAX_DEPTH).try_fold(first, next).is_some()

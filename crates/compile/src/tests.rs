@@ -15,7 +15,6 @@ mod gateway_owners;
 mod gateways;
 mod incremental;
 mod listener_sets;
-mod misplaced;
 mod mutations;
 mod objects;
 mod owners;
@@ -165,6 +164,7 @@ impl World {
                     path: own,
                     ingress,
                     action,
+                    withheld,
                     fallback,
                     rewrite,
                     policy,
@@ -179,7 +179,7 @@ impl World {
                 };
                 assert_eq!((host, &**own), (&pattern, path));
                 lines.push(format!(
-                    "route {pattern} {kind:?} {path} {ingress} {action:?} {policy:?} {rewrite:?} {fallback:?}"
+                    "route {pattern} {kind:?} {path} {ingress} {action:?} {withheld:?} {policy:?} {rewrite:?} {fallback:?}"
                 ));
                 if let Some(canary) = canary {
                     let Route {
@@ -192,6 +192,7 @@ impl World {
                         policy,
                         canary: none,
                         conditional: _,
+                        withheld: _,
                         kind: _,
                         created: _,
                         stats: _,

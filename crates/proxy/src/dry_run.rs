@@ -24,9 +24,8 @@ use super::exchange::journal::Journal;
 use super::exchange::record::Record;
 use super::exchange::worker_state::WorkerState;
 use super::layer4::passthrough;
-pub use super::pipeline::access::has_token;
 use super::pipeline::connection::ClientConnection;
-pub use super::pipeline::dry_run::{Forwarding, LocalResponse, Routing};
+pub use super::pipeline::dry_run::{Admission, Forwarding, LocalResponse, Routing};
 use super::pipeline::shared::Pipeline;
 use super::upstream::Upstream;
 use super::upstream::pool::PoolLimits;
@@ -109,7 +108,9 @@ fn accept(
 fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
     let mut record = Record::relayed(&pipeline.worker.journal, LoggedProtocol::Tls, client);
     let outcome = passthrough::admit(pipeline, &passed.passthrough, None, client, &mut record)
-        .map(|(cluster, _)| Forwarding { cluster, target: None, authenticates: false })
+        .map(|(cluster, _)| Forwarding { cluster, target: None })
         .map_err(|(status, reason)| LocalResponse { status, reason, location: None });
-    Routing { listener_filters: None, route: Some(passed.passthrough.route.clone()), outcome }
+    let (route, admission) =
+        (Some(passed.passthrough.route.clone()), outcome.is_ok().then(Admission::default));
+    Routing { listener_filters: None, route, admission, outcome }
 }

@@ -47,13 +47,14 @@ use portcullis_net::relay::Relay;
 
 use self::accel::Accel;
 use self::access::Admitted;
+use self::access::listener::{self, DueFilters};
 use self::connection::ClientConnection;
 use self::context::RequestContext;
 use self::prepare::BackendRequest;
 use self::receive::request::ClientRequest;
 use self::refusal::Refusal;
 use self::respond::body::{RecordedBody, UpgradeTunnel};
-use self::route::Matched;
+use self::route::{Matched, Selection};
 use super::client::body::RequestBody;
 use super::client::http1::head::HeadError;
 use super::client::service::{ClientLimits, ClientReset, Service, UpgradedClient};
@@ -166,9 +167,10 @@ async fn decide(
     context: &mut RequestContext<'_>,
 ) -> Result<(Matched, Admitted), Box<Refusal>> {
     let selected = match route::select(request, context) {
+        Ok(Selection::Matched(matched)) => Ok(matched),
         // Boxed, to keep the future of the common case small.
-        Err(_) if context.due_filters().is_some() => Box::pin(select_after_filters(request, context)).await,
-        selected => selected,
+        Ok(Selection::NeedsFilters(due)) => Box::pin(select_after_filters(due, request, context)).await,
+        Err(refusal) => Err(refusal),
     };
     let matched = match selected {
         Ok(matched) => matched,
@@ -185,20 +187,27 @@ async fn decide(
     Ok((matched, admitted))
 }
 
-/// Runs the filters of the listener, and again if they were replaced in the meantime.
+/// Runs the filters of the listener, and again if they were replaced in the meantime or a rewrite has selected the route.
 async fn select_after_filters(
+    mut due: Box<DueFilters>,
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
 ) -> Result<Matched, Box<Refusal>> {
     const MAX_REPETITIONS: usize = 2;
     let (of_client, mut repetitions) = (request.headers().clone(), 0);
     let matched = loop {
-        access::listener::run(request, context).await?;
-        match route::select(request, context) {
-            Err(_) if context.due_filters().is_some() && repetitions < MAX_REPETITIONS => repetitions += 1,
-            selected => break selected?,
+        due.run(request, context).await?;
+        match route::select(request, context)? {
+            Selection::Matched(matched) => break matched,
+            Selection::NeedsFilters(_) if repetitions == MAX_REPETITIONS => {
+                return Err(listener::keep_changing());
+            }
+            Selection::NeedsFilters(newer) => (due, repetitions) = (newer, repetitions + 1),
         }
     };
+    if context.scripted.as_ref().is_some_and(|scripted| scripted.selected_by.is_some()) {
+        due.run(request, context).await?;
+    }
     if matched.route.policy.follows_accel {
         context.accel.get_or_insert_default().client_fields = Some(of_client);
     }

@@ -557,9 +557,9 @@ settings! {
     /// request names `http-port`.
     use_port_in_redirects: bool = false,
         Dynamic, None, "true";
-    /// Path prefixes that are never redirected to HTTPS, and that stay open if another Ingress closes the host
-    /// (`auth-tls-*` over plain HTTP, `server-snippet`). They are compared with the paths of Ingress rules, not of
-    /// requests.
+    /// Path prefixes that are served over plain HTTP without a redirect, even on a host with `auth-tls-*`. They are
+    /// compared with the paths of rules, not of requests. Listed rules below `/.well-known/acme-challenge` also skip
+    /// snippets and stay open if their host is closed; on all others, these apply.
     no_tls_redirect_locations: Vec<String> = vec!["/.well-known/acme-challenge".into()],
         Dynamic, None, "/.well-known/acme-challenge, /healthz";
     /// Sends `Strict-Transport-Security` (RFC 6797) over HTTPS, except for `localhost`, `*.localhost`, `*.test`,
@@ -782,7 +782,7 @@ settings! {
     block_referers: Vec<MapPattern> = Vec::new(),
         Dynamic, None, "~*spam\\.example";
     /// Settings that restrict access but cannot be enforced. The gateway sets this value itself. While it is not
-    /// empty, all requests get **503**, except for the paths in `no-tls-redirect-locations`.
+    /// empty, all requests get **503**, except for ACME challenges.
     unenforced_restrictions: Vec<String> = Vec::new(),
         Dynamic, None, "modsecurity-snippet";
     /// Uses and forwards the `X-Forwarded-*` headers of trusted proxies.

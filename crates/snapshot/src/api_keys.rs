@@ -53,6 +53,10 @@ pub struct ApiKeys {
 
 type Digest = [u8; 32];
 
+/// Identifies a key in all Secrets, within one process.
+#[derive(Clone, Copy)]
+pub struct KeyId(Digest);
+
 impl ApiKeys {
     /// From names and keys. Whitespace around a key is ignored, such as the line break of a file.
     pub fn new<'a>(entries: impl ExactSizeIterator<Item = (&'a str, &'a [u8])>) -> Self {
@@ -74,8 +78,14 @@ impl ApiKeys {
         self.names.is_empty()
     }
 
-    pub fn name_of(&self, key: &[u8]) -> Option<&HeaderValue> {
-        (key.len() <= MAX_LENGTH).then(|| self.names.get(&digest(key)))?
+    /// The identifier and the name of a valid key.
+    pub fn find(&self, key: &[u8]) -> Option<(KeyId, &HeaderValue)> {
+        let (digest, name) = (key.len() <= MAX_LENGTH).then(|| self.names.get_key_value(&digest(key)))??;
+        Some((KeyId(*digest), name))
+    }
+
+    pub fn contains(&self, key: KeyId) -> bool {
+        self.names.contains_key(&key.0)
     }
 }
 
@@ -120,9 +130,10 @@ mod tests {
         ];
         let keys = ApiKeys::new(entries.iter().map(|(name, key, _)| (*name, key.as_bytes())));
         for (name, key, is_usable) in entries {
-            let found = keys.name_of(key.trim().as_bytes()).map(|name| name.to_str().unwrap());
+            let found = keys.find(key.trim().as_bytes()).map(|(_, name)| name.to_str().unwrap());
             assert_eq!(found, is_usable.then_some(name), "{name}");
         }
-        assert_eq!((keys.unusable, keys.name_of(b"0123456789abcdeF")), (7, None));
+        assert_eq!(keys.unusable, 7);
+        assert!(keys.find(b"0123456789abcdeF").is_none());
     }
 }

@@ -56,9 +56,11 @@ impl ClientAuth {
     pub fn requires_tls(&self) -> bool {
         self.check().is_none_or(|check| check.verify != VerifyClient::Off || check.subject.is_some())
     }
+}
 
-    /// Compares TLS policies by pointer.
-    pub fn is_same(&self, other: &Self) -> bool {
+/// Compares TLS policies by pointer.
+impl PartialEq for ClientAuth {
+    fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Refused, Self::Refused) => true,
             (Self::Checked(a), Self::Checked(b)) => {

@@ -13,4 +13,6 @@ pub struct ErrorPages {
     pub replaces_backend: bool,
     /// `None`: the gateway renders the page.
     pub default_backend: Option<Arc<ClusterKey>>,
+    /// Its Service is also a backend of the object, on any host.
+    pub is_own_backend: bool,
 }

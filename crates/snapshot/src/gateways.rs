@@ -106,6 +106,8 @@ pub enum ListenerMode {
 pub struct ListenerMatch<'a> {
     pub host: &'a Arc<Host>,
     pub route: Option<&'a Arc<Route>>,
+    /// This host or a narrower one guards variants of a path.
+    pub has_variants: bool,
 }
 
 impl Gateways {
@@ -191,17 +193,18 @@ impl Listener {
     /// The route for a request; `path` is canonical. If the routes of the most specific hostname do not match, those of
     /// wider ones may.
     pub fn find<B>(&self, host: Option<&str>, path: &str, request: &Request<B>) -> Option<ListenerMatch<'_>> {
-        let mut first = None::<ListenerMatch<'_>>;
+        let (mut first, mut has_variants) = (None::<ListenerMatch<'_>>, false);
         for host in self.serving(host) {
             let mut yielded = None;
+            has_variants |= !host.guard_index.with_variants.is_empty();
             let found = host.routes.find_map(path, |route| Route::for_request(route, request, &mut yielded));
             if first.is_none_or(|first| first.route.is_none() && yielded.is_some()) {
-                first = Some(ListenerMatch { host, route: yielded });
+                first = Some(ListenerMatch { host, route: yielded, has_variants });
             }
             if let Some(route) = found {
                 // A GRPCRoute yields only to HTTPRoutes.
                 let earlier = first.filter(|first| first.route.is_some() && route.kind == Kind::GrpcRoute);
-                return earlier.or(Some(ListenerMatch { host, route: Some(route) }));
+                return earlier.or(Some(ListenerMatch { host, route: Some(route), has_variants }));
             }
         }
         first

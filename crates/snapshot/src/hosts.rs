@@ -23,6 +23,7 @@ use super::client_auth::ClientAuth;
 use super::clusters::ClusterKey;
 use super::conditions::{Conditions, Head};
 use super::fixed_response::FixedResponse;
+use super::guards::GuardIndex;
 use super::paths::PathMap;
 use super::redirects::Redirect;
 use super::rewrites::Rewrite;
@@ -126,6 +127,7 @@ impl HostMap {
 pub struct Host {
     pub pattern: HostPattern,
     pub routes: PathMap<Arc<Route>>,
+    pub guard_index: GuardIndex,
     /// The route of visitors for paths without a rule, if an Ingress covers them with its annotations.
     pub unmatched: Option<Arc<Route>>,
     /// An Ingress of this host has a `tls` section: plain HTTP is redirected unless a route disables it.
@@ -182,7 +184,7 @@ impl Host {
     /// Whether `route` is a guest below restrictions of the owner, which none of its options may lift.
     pub fn binds(&self, route: &Route) -> bool {
         self.owner.as_ref().is_some_and(|owner| owner.restricts_access)
-            && route.policy.redirect != HttpsRedirect::Exempt
+            && !route.policy.is_challenge
             && self.is_guest(route)
     }
 
@@ -269,6 +271,8 @@ pub struct Route {
     /// When that object was created, in seconds since the Unix epoch.
     pub created: Option<i64>,
     pub action: RouteAction,
+    /// The Services of the rule, if the route is closed.
+    pub withheld: Box<[ObjectName]>,
     /// Used while the main backend has no endpoints.
     pub fallback: Option<Arc<ClusterKey>>,
     /// Changes to the forwarded request.
@@ -313,11 +317,12 @@ impl Route {
         (self.created.unwrap_or(i64::MAX), &self.ingress)
     }
 
-    /// Whether it can deny a client.
-    pub fn restricts_access(&self) -> bool {
-        let policy = &self.policy;
-        let has_rule = policy.sources.is_some() || policy.identifies() || policy.snippet.is_some();
-        has_rule || matches!(self.action, RouteAction::Refuse(_) | RouteAction::Fail)
+    /// Whether its rule names `service`. A rule whose object is refused could name any Service of its namespace.
+    pub fn is_in_front_of(&self, service: &ObjectName) -> bool {
+        let is_unknown = self.action == RouteAction::Refuse(REFUSED_OBJECT) && self.withheld.is_empty();
+        self.backends().iter().any(|key| key.service == *service)
+            || self.withheld.contains(service)
+            || is_unknown && self.ingress.namespace == service.namespace
     }
 
     /// All backends that can get its requests, except the fallback.
@@ -389,4 +394,19 @@ pub enum RouteAction {
     Respond(Arc<FixedResponse>),
     /// 503: this annotation restricts access and cannot be enforced.
     Refuse(&'static str),
+}
+
+impl RouteAction {
+    pub fn forwards(&self) -> bool {
+        matches!(self, Self::Forward(_) | Self::Split(_))
+    }
+
+    /// Whether all clients get an error.
+    pub fn is_denial(&self) -> bool {
+        self.is_closed() || matches!(self, Self::Respond(response) if response.status.as_u16() >= 400)
+    }
+
+    pub fn is_closed(&self) -> bool {
+        matches!(self, Self::Fail | Self::Refuse(_))
+    }
 }

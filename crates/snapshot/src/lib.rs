@@ -12,6 +12,7 @@ pub mod address_rule;
 pub mod affinity;
 pub mod api_keys;
 pub mod auth_filter;
+pub mod authentication;
 pub mod canary;
 pub mod challenges;
 pub mod client_auth;
@@ -28,6 +29,7 @@ pub mod fixed_response;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod gateways;
+pub mod guards;
 mod handshake;
 pub mod host_tree;
 pub mod hosts;

@@ -29,7 +29,7 @@ pub struct WaypointRoutes {
 
 impl fmt::Debug for WaypointRoutes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("WaypointRoutes").field(&self.http1.policy.mesh_tokens).finish()
+        f.debug_tuple("WaypointRoutes").field(&self.http1.policy.authentication).finish()
     }
 }
 

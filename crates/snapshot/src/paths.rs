@@ -1,8 +1,8 @@
 //! Paths: their canonical form, and the map from paths to routes.
 //!
 //! [`canonical_path`] is applied to the path of every request and of every Ingress. Matching and access control use
-//! only its result, so no alternative spelling bypasses a rule. Backends get the path as the client sent it, unless
-//! they could interpret it differently: see [`forwarded_path`].
+//! only its result. Backends get the path as the client sent it, except as [`forwarded_path`] says, and may find
+//! other [`readings`] in it.
 //!
 //! Lookups in a [`PathMap`] do not allocate, and their time is limited by the longest configured path, whatever the
 //! client sends. Regular expressions are tried one after the other, and charged to the [`work`] allowance; most hosts
@@ -11,6 +11,7 @@
 mod canonical;
 mod covering;
 pub mod patterns;
+pub mod readings;
 #[cfg(test)]
 mod tests;
 mod texts;

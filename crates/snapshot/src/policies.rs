@@ -17,9 +17,7 @@ use ipnet::{IpNet, Ipv4Net};
 use portcullis_base::names::object::ObjectName;
 
 pub use matching::{ConnectionAttributes, SharedGraphs};
-pub use request::{
-    MatchEffect, PathTemplate, Readings, RequestAttributes, RequestMatch, RequestPath, unescape_reserved,
-};
+pub use request::{MatchEffect, PathTemplate, Readings, RequestAttributes, RequestMatch, RequestPath};
 pub use workload::{Decision, PolicyGroup, PolicySet, Reason, WorkloadPolicies, is_peer_authentication};
 
 /// Name of the policy that all STRICT workloads without exceptions share. The underscores are invalid in Kubernetes

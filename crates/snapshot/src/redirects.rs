@@ -10,6 +10,8 @@ use super::paths::assembled_path;
 pub struct Redirect {
     pub status: StatusCode,
     pub location: Location,
+    /// It keeps requests from a backend. Others, such as `app-root`, only lead to the usual address of a page.
+    pub is_guard: bool,
 }
 
 impl Redirect {

@@ -221,6 +221,11 @@ impl PathTarget {
         &self.text
     }
 
+    /// The path without the parts from the request.
+    pub fn written(&self) -> String {
+        self.path.fill(&Captures::none()).unwrap_or_default()
+    }
+
     /// The highest group number; 0 without groups.
     pub fn groups(&self) -> usize {
         self.path.groups().max(self.query.as_ref().map_or(0, Template::groups))

@@ -8,22 +8,19 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::LoadBalance;
 use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::access_rules::Satisfy;
 use portcullis_settings::snippets::header_rules::HeaderRules;
 use portcullis_tls::client::ClientTls;
 
 use super::access::SourceRanges;
 use super::affinity::{Affinity, Hashing};
-use super::api_keys::ApiKeyAuth;
 use super::auth_filter::{AuthService, FieldEdit};
+use super::authentication::{AuthRule, Authentication};
 use super::cors::Cors;
 use super::error_pages::ErrorPages;
-use super::external_auth::ExternalAuth;
 use super::limits::{DownloadRate, Limits};
 use super::mirror::Mirrors;
-use super::oidc::OidcLogin;
-use super::passwords::PasswordAuth;
 use super::retries::RetryRules;
-use super::tokens::{MeshTokens, TokenAuth};
 
 /// Declares [`RoutePolicy`] and [`StatedPolicy`] from lines of the form `name: Type = default`.
 macro_rules! options {
@@ -74,8 +71,9 @@ options! {
         port_in_redirects: bool = settings.use_port_in_redirects,
         /// A path that a header rule puts into `Location` gets the scheme and the host of the request.
         completes_location: bool = false,
-        /// An allowed address or authentication is enough; otherwise both are required.
-        either_suffices: bool = false,
+        satisfy: Satisfy = Satisfy::All,
+        /// The guards also cover the path in any case, and with or without a final slash.
+        guards_variants: bool = false,
         /// Bytes of request body; `None` is unlimited.
         max_body: Option<u64> = settings.proxy_body_size,
         /// A request body of unknown length is read completely before it is forwarded.
@@ -100,6 +98,8 @@ options! {
     // Combined from several values by `Effects::over`, or read from other objects.
     derived {
         redirect: HttpsRedirect = HttpsRedirect::Never,
+        /// The route serves ACME challenges: no snippet applies, and it stays open if its host is closed.
+        is_challenge: bool = false,
         protocol: BackendProtocol = BackendProtocol::Http1,
         persistence: Persistence = Persistence::KeepAlive,
         /// `X-Accel-Redirect` in a response is followed, and `X-Accel-*` is removed, unless `headers` say otherwise.
@@ -116,19 +116,8 @@ options! {
         cors: Option<Arc<Cors>> = None,
         /// Allowed and denied client addresses. `None` allows all.
         sources: Option<Arc<SourceRanges>> = None,
-        /// The JSON Web Token that requests need.
-        token: Option<Arc<TokenAuth>> = None,
-        /// At a waypoint: the tokens that requests may have.
-        mesh_tokens: Option<Arc<MeshTokens>> = None,
-        /// The API keys of which requests need one.
-        api_keys: Option<Arc<ApiKeyAuth>> = None,
-        /// Basic or digest authentication.
-        auth: Option<Arc<PasswordAuth>> = None,
-        /// The service that authenticates requests, if any.
-        external_auth: Option<Arc<ExternalAuth>> = None,
-        /// Login by OpenID Connect.
-        oidc: Option<Arc<OidcLogin>> = None,
-        /// `ExternalAuth` filters of a rule, in order. They apply regardless of `either_suffices`.
+        authentication: Authentication = Authentication::default(),
+        /// `ExternalAuth` filters of a rule, in order. They apply regardless of `satisfy`.
         auth_filters: Option<Arc<[AuthService<Self>]>> = None,
         /// What the `RequestHeaderModifier`s after those filters do. `headers` has them too.
         late_edits: Vec<FieldEdit> = Vec::new(),
@@ -150,29 +139,24 @@ options! {
 }
 
 impl RoutePolicy {
-    /// Whether a client must pass a rule that checks its credentials.
-    #[inline]
-    pub fn authenticates(&self) -> bool {
-        self.token.is_some()
-            || self.mesh_tokens.is_some()
-            || self.api_keys.is_some()
-            || self.auth.is_some()
-            || self.external_auth.is_some()
-            || self.oidc.is_some()
-    }
-
-    /// Like [`Self::authenticates`], which covers the annotations, but also for filters.
+    /// Whether a rule or a filter checks the credentials of clients.
     #[inline]
     pub fn identifies(&self) -> bool {
-        self.authenticates() || self.auth_filters.is_some()
+        !self.authentication.is_empty() || self.auth_filters.is_some()
     }
 
     /// The request fields in which the backend learns who the client is, except those of API keys and the login. No
     /// client may send them.
     pub fn identity_fields(&self) -> impl Iterator<Item = &HeaderName> {
-        let of_token = self.token.iter().flat_map(|auth| &auth.fields).map(|(name, _)| name);
-        let of_token = of_token.chain(self.mesh_tokens.iter().flat_map(|tokens| &tokens.reserved));
-        of_token.chain(self.external_auth.iter().flat_map(|auth| &auth.response_fields))
+        self.authentication.rules().iter().flat_map(|rule| {
+            let (of_claims, names): (&[_], &[_]) = match rule {
+                AuthRule::MeshToken(tokens) => (&[], &tokens.reserved),
+                AuthRule::Token(auth) => (&auth.fields, &[]),
+                AuthRule::Service(auth) => (&[], &auth.response_fields),
+                AuthRule::ApiKey(_) | AuthRule::Password(_) | AuthRule::Oidc(_) => (&[], &[]),
+            };
+            of_claims.iter().map(|(name, _)| name).chain(names)
+        })
     }
 }
 
@@ -180,7 +164,7 @@ impl RoutePolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HttpsRedirect {
     Never,
-    /// Like `Never`, and plain HTTP is allowed even if the host requires client certificates. For ACME challenges.
+    /// Like `Never`, and plain HTTP is allowed even if the host requires client certificates.
     Exempt,
     /// `ssl-redirect`: if the host has TLS.
     IfTls,

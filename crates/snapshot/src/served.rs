@@ -1,11 +1,22 @@
 //! The configured host that serves a name, whether it belongs to an Ingress or to a Gateway.
 
+use std::sync::Arc;
+
 use portcullis_base::names::HostPattern;
 
 use super::Snapshot;
 use super::gateways::SiteKey;
+use super::hosts::Host;
 
 impl Snapshot {
+    /// The hosts whose routes may serve a canonical name, the most specific first.
+    pub fn hosts_for(&self, site: SiteKey, name: Option<&str>) -> impl Iterator<Item = &Arc<Host>> {
+        let listener = self.listener(site, name);
+        let is_for_ingresses = listener.is_none() && !matches!(site, SiteKey::Own(_));
+        let of_ingresses = is_for_ingresses.then(|| self.hosts.find(name.unwrap_or_default())).flatten();
+        listener.into_iter().flat_map(move |listener| listener.serving(name)).chain(of_ingresses)
+    }
+
     /// `name` must be canonical.
     pub fn host_pattern(&self, site: SiteKey, name: Option<&str>) -> Option<&HostPattern> {
         match self.listener(site, name) {

@@ -278,7 +278,7 @@ impl Purpose<'_> {
     fn is_needed_by(self, route: &Route, url: &RequestedUrl<'_>) -> bool {
         let policy = &route.policy;
         let (own, other) = match self {
-            Self::Login(own) => (own, policy.external_auth.as_ref().map(|auth| &auth.url)),
+            Self::Login(own) => (own, policy.authentication.service().map(|auth| &auth.url)),
             Self::Mirror(own) => (own, policy.mirror.as_ref().and_then(|it| Some(&it.target.as_ref()?.url))),
         };
         let leads_back = |other: &Location| {

@@ -8,7 +8,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostPattern, shared_name};
 
-use super::objects::{self, Ingress, IngressPath, IngressRule, Kind, PathType};
+use super::objects::{self, Ingress, IngressPath, Kind, PathType};
 use crate::annotations::{self, AnnotationOptions};
 use crate::routes::effects::{Effects, HostEffects};
 use crate::routes::references::{Reference, Use};
@@ -42,7 +42,13 @@ pub(crate) fn translate_with(
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
     let annotations::ReadAnnotations { stated, mut references, mut diagnostics, own } =
         annotations::read(&object, &metadata.annotations, options, shared);
-    diagnostics.extend(annotations::misplaced::among_labels(&object, metadata));
+    diagnostics.extend(annotations::misplaced::wrong_prefix(&object, &metadata.annotations, &options.prefix));
+    diagnostics.extend(annotations::foreign::unread(
+        &object,
+        &metadata.annotations,
+        &options.prefix,
+        &diagnostics,
+    ));
 
     let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
     for (position, rule) in ingress.rules.iter().enumerate() {
@@ -55,7 +61,13 @@ pub(crate) fn translate_with(
         written.insert(HostPattern::Any, (0, Vec::new()));
     }
 
-    let (role, effects, host_effects) = stated.finish(&written.keys().collect::<Vec<_>>());
+    let (role, mut effects, host_effects) = stated.finish(&written.keys().collect::<Vec<_>>());
+    effects.errors.is_own_backend = effects.backend.fallback.as_ref().is_some_and(|pages| {
+        let of_paths = ingress.rules.iter().flat_map(|rule| &rule.paths).map(|path| &path.backend);
+        let mut backends = of_paths.chain(&ingress.default_backend);
+        backends
+            .any(|it| matches!(it, objects::IngressBackend::Service { name, .. } if **name == *pages.name))
+    });
     let (plain_effects, plain_host_effects) = &*PLAIN;
     let effects = if effects == **plain_effects { plain_effects.clone() } else { Arc::new(effects) };
     let host_effects = if host_effects == **plain_host_effects {
@@ -194,16 +206,6 @@ fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
             "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend."
         };
         warn(field, "EmptyRule", message);
-    }
-    let is_split = |(first, second): &(&IngressRule, &IngressRule)| {
-        first.host.is_some() && first.paths.is_empty() && second.host.is_none() && !second.paths.is_empty()
-    };
-    for (_, rule) in
-        ingress.rules.iter().zip(ingress.rules.iter().skip(1)).filter(is_split).take(MAX_EMPTY_RULES)
-    {
-        let message = "the rule has no host and so serves all hosts; if its paths are meant for the host of the rule \
-                       before it, remove the - in front of http";
-        warn(format!("spec.rules[{}]", rule.index), "SplitRule", message);
     }
     for rule in set.rules().filter(|rule| rule.answer == RuleAction::NotFound && !responds(&rule.effects)) {
         let field = match rule.field {

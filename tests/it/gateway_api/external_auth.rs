@@ -304,6 +304,27 @@ fn a_listener_authenticates_before_it_routes() {
 }
 
 #[test]
+fn filters_judge_the_path_that_has_selected_the_rule() {
+    let (web, of_rule, of_listener) = (Backend::echo(), login(), login());
+    let rewriting = http_route(
+        "blog, annotations: {portcullis.dev/configuration-snippet: 'rewrite ^/blog(/.*) $1 last;'}",
+        &rule("/blog", ""),
+    );
+    let gateway = Setup::new()
+        .service("web", &[web.address()])
+        .service("of-rule", &[of_rule.address()])
+        .service("of-listener", &[of_listener.address()])
+        .manifest(filtered_listener(&filter("of-listener", BY_HTTP)))
+        .manifest(http_route("web", &rule("/", &filter("of-rule", BY_HTTP))) + &rewriting)
+        .start();
+    assert_eq!(ask(&gateway, "/blog/admin?a=b", "200", "").text(), "GET /admin?a=b");
+    assert_eq!(of_listener.lines(), ["GET /check/blog/admin?a=b", "GET /check/admin?a=b"]);
+    assert_eq!(of_rule.lines(), ["GET /check/admin?a=b"]);
+    assert_eq!(last(&of_rule).field("x-forwarded-uri"), Some("/admin?a=b"));
+    assert_eq!(last(&web).fields.all("x-user").count(), 1);
+}
+
+#[test]
 fn a_request_must_pass_the_filter_that_replaces_the_one_it_waits_for() {
     let ((release, released), web, login) = (channel::<()>(), Backend::echo(), login());
     let released = Mutex::new(released);

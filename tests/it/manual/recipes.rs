@@ -39,6 +39,7 @@ macro_rules! recipes {
 
 recipes! {
     "Password" => password,
+    "Protected path" => protected_path,
     "Redirect" => redirect,
     "Maintenance page" => maintenance_page,
     "Rewrite" => rewrite,
@@ -113,6 +114,13 @@ fn curl_at(gateway: &Gateway, arguments: &[&str]) -> String {
 
 fn openssl(arguments: &[&str]) -> String {
     String::from_utf8(Command::new("openssl").args(arguments).output().unwrap().stdout).unwrap().trim().into()
+}
+
+fn protected_path([manifest]: [&str; 1]) {
+    let app = Backend::echo();
+    let gateway = start(site().manifest(plain_app(&app)).manifest(with_port(manifest, 3000, app.address())));
+    let statuses = ["/", "/admin", "/admin%2Fusers", "/ADMIN"].map(|path| get(&gateway, path, "").status);
+    assert_eq!(statuses, [200, 403, 400, 400]);
 }
 
 fn password([manifest]: [&str; 1]) {

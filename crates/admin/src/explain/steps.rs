@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use http::header::{AUTHORIZATION, CONTENT_LENGTH, COOKIE};
-use portcullis_base::fields::Fields;
+use http::header::CONTENT_LENGTH;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::Certificate;
-use portcullis_proxy::dry_run::{self, Forwarding, LocalResponse, Routing};
+use portcullis_proxy::dry_run::{Admission, Forwarding, LocalResponse, Routing};
+use portcullis_settings::snippets::access_rules::Satisfy;
 use portcullis_snapshot::auth_filter::AuthService;
+use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::clusters::balancing::ZoneHints;
 use portcullis_snapshot::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::endpoint_health::FailureKind;
@@ -20,7 +21,7 @@ use serde::Serialize;
 
 use super::limits;
 use super::question::Question;
-use crate::access::{describe_login, describe_token};
+use crate::access::describe_rule;
 use crate::monitor::checks::Checks;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::hosts::{ServedRoute, Share};
@@ -142,9 +143,9 @@ impl<'a> Steps<'a> {
 
     /// Returns the status, if the gateway determines it.
     pub fn request(&mut self, routing: &Routing) -> Option<StatusCode> {
-        let Routing { listener_filters, route, outcome } = routing;
+        let Routing { listener_filters, route, admission, outcome } = routing;
         if let Some(status) =
-            self.filters("listener", listener_filters.as_ref().and_then(|it| it.services.as_deref()))
+            self.filters("listener", listener_filters.as_ref().and_then(|it| it.services.as_deref()), true)
         {
             return Some(status);
         }
@@ -155,20 +156,26 @@ impl<'a> Steps<'a> {
             (None, Err(response)) if response.reason == Reason::NoRoute => self.no_route(State::Fails),
             (None, Err(_)) => {}
         }
-        match outcome {
-            Ok(forwarding) => self.forwarded(route.as_deref(), &shares, forwarding),
-            Err(response) => {
-                let responding = route.as_deref().filter(|_| response.reason == Reason::FixedResponse);
-                if let Some(status) = responding.and_then(|route| self.challenge_of(route)) {
-                    return Some(status);
-                }
-                let redirecting = route.as_deref().filter(|_| response.reason == Reason::Redirect);
-                if let Some(status) = self.filters_of_rule(redirecting.or(responding)) {
-                    return Some(status);
-                }
-                self.local_response(&shares, response);
-                Some(response.status)
+        let is_relayed = outcome.as_ref().is_ok_and(|forwarding| forwarding.target.is_none());
+        if let Some((route, admission)) = route.as_ref().zip(admission.as_ref())
+            && let Some(status) =
+                self.admission(&route.policy, shares.first().copied(), admission, is_relayed)
+        {
+            return Some(status);
+        }
+        let refusal = admission.as_ref().and_then(|admission| admission.refusal.as_ref());
+        match (outcome, refusal) {
+            (Ok(forwarding), None) => {
+                let is_checked = admission.as_ref().is_some_and(|it| it.authenticates)
+                    || route.as_ref().is_some_and(|route| route.policy.auth_filters.is_some());
+                let failure = self.forwarded(&shares, forwarding);
+                self.backend_response(forwarding, failure, is_checked)
             }
+            (Ok(forwarding), Some(refusal)) => {
+                self.forwarded(&shares, forwarding);
+                Some(self.local_response(&shares, refusal))
+            }
+            (Err(response), _) => Some(self.local_response(&shares, refusal.unwrap_or(response))),
         }
     }
 
@@ -219,20 +226,36 @@ impl<'a> Steps<'a> {
         self.add(Stage::Route, state, text);
     }
 
-    /// The access rules in front of a fixed response. Returns a status if the request lacks credentials.
-    fn challenge_of(&mut self, route: &Route) -> Option<StatusCode> {
-        let (policy, client) = (&route.policy, self.question.client);
-        let is_listed = policy.either_suffices && policy.sources.as_ref().is_some_and(|it| it.admit(client));
-        let challenge = self.access(route, policy.authenticates() && !is_listed)?;
-        self.add(Stage::Response, State::Works, format!("401 Unauthorized. {challenge}"));
-        Some(StatusCode::UNAUTHORIZED)
+    /// Describes the stage `access`. Returns the status if the state of a server or the body decides it.
+    fn admission(
+        &mut self,
+        policy: &RoutePolicy,
+        served: Option<&ServedRoute>,
+        admission: &Admission,
+        is_relayed: bool,
+    ) -> Option<StatusCode> {
+        if let Some(status) = (!is_relayed).then(|| self.body(policy)).flatten() {
+            return Some(status);
+        }
+        self.access_rules(policy, admission.authenticates);
+        served.into_iter().for_each(|served| self.rate_limits(served));
+        let outage = served.filter(|_| admission.authenticates).and_then(|it| self.checks.provider(it));
+        self.add_problem(Stage::Access, outage);
+        if admission.providers.iter().any(|provider| self.checks.lacks_keys(provider)) {
+            return Some(self.fail(Reason::ProviderUnavailable));
+        }
+        self.filters("rule", policy.auth_filters.as_deref(), admission.refusal.is_none())
+    }
+
+    fn fail(&mut self, reason: Reason) -> StatusCode {
+        self.local_response(&[], &LocalResponse { status: reason.status(), reason, location: None })
     }
 
     fn local_response(
         &mut self,
         shares: &[&ServedRoute],
         LocalResponse { status, reason, location }: &LocalResponse,
-    ) {
+    ) -> StatusCode {
         match *reason {
             Reason::SourceDenied => {
                 let text = format!("An allowlist or denylist rejects the address {}.", self.question.client);
@@ -251,55 +274,29 @@ impl<'a> Steps<'a> {
         }
         let location = location.as_ref().and_then(|location| location.to_str().ok());
         let location = location.map(|location| format!(" to {location}")).unwrap_or_default();
-        let state = if status.as_u16() < 400 || matches!(reason, Reason::Unauthorized | Reason::FixedResponse)
-        {
-            State::Works
-        } else {
-            State::Fails
-        };
+        let is_intended =
+            status.as_u16() < 400 || *status == StatusCode::UNAUTHORIZED || *reason == Reason::FixedResponse;
+        let state = if is_intended { State::Works } else { State::Fails };
         let repair = reason.repair().map(|repair| format!(" {repair}")).unwrap_or_default();
         self.add(Stage::Response, state, format!("{status}{location}. {}{repair}", reason.description()));
+        *status
     }
 
-    fn forwarded(
-        &mut self,
-        route: Option<&Route>,
-        shares: &[&ServedRoute],
-        forwarding: &Forwarding,
-    ) -> Option<StatusCode> {
-        let request = &self.question.request;
-        if let Some(status) =
-            route.filter(|_| forwarding.target.is_some()).and_then(|it| self.body(&it.policy))
-        {
-            return Some(status);
-        }
-        let challenge = route.and_then(|route| self.access(route, forwarding.authenticates));
-        shares.iter().take(1).for_each(|served| self.rate_limits(served));
-        let outage =
-            shares.first().filter(|_| forwarding.authenticates).and_then(|it| self.checks.provider(it));
-        // A token needs the provider and a session does not. With `satisfy: any`, other credentials can suffice.
-        let needs_provider =
-            |policy: &RoutePolicy| !policy.either_suffices && policy.token.is_some() == challenge.is_none();
-        let is_closed = outage.as_ref().is_some_and(|problem| problem.state == State::Fails)
-            && route.is_some_and(|route| needs_provider(&route.policy));
-        self.add_problem(Stage::Access, outage);
-        if is_closed {
-            let (reason, status) = (Reason::ProviderUnavailable, Reason::ProviderUnavailable.status());
-            self.local_response(&[], &LocalResponse { status, reason, location: None });
-            return Some(status);
-        }
-        if let Some(status) = self.filters_of_rule(route.filter(|_| challenge.is_none())) {
-            return Some(status);
-        }
-        if let Some(target) = forwarding.target.as_ref().filter(|target| *target != request.uri()) {
+    /// Returns the status if no endpoint would get the request.
+    fn forwarded(&mut self, shares: &[&ServedRoute], forwarding: &Forwarding) -> Option<StatusCode> {
+        if let Some(target) = forwarding.target.as_ref().filter(|it| *it != self.question.request.uri()) {
             self.add(Stage::Rewrite, State::Works, format!("The backend gets {target}"));
         }
-        let failure = self.backend(forwarding, shares);
+        self.backend(forwarding, shares)
+    }
+
+    fn backend_response(
+        &mut self,
+        forwarding: &Forwarding,
+        failure: Option<StatusCode>,
+        is_checked: bool,
+    ) -> Option<StatusCode> {
         let (state, status, text) = match failure {
-            _ if challenge.is_some() => {
-                let text = format!("401 Unauthorized. {}", challenge.unwrap_or_default());
-                (State::Works, Some(StatusCode::UNAUTHORIZED), text)
-            }
             Some(_) if forwarding.target.is_none() => {
                 (State::Fails, None, "The gateway closes the connection.".into())
             }
@@ -309,7 +306,7 @@ impl<'a> Steps<'a> {
                 None,
                 "Only clients that ignore the certificate get as far as an endpoint.".into(),
             ),
-            None => (State::Works, None, describe_forwarding(route, forwarding)),
+            None => (State::Works, None, describe_forwarding(forwarding, is_checked)),
         };
         self.add(Stage::Response, state, text);
         status
@@ -328,61 +325,33 @@ impl<'a> Steps<'a> {
             return None;
         }
         self.add(Stage::Access, State::Fails, text);
-        let (reason, status) = (Reason::BodyTooLarge, Reason::BodyTooLarge.status());
-        self.local_response(&[], &LocalResponse { status, reason, location: None });
-        Some(status)
+        Some(self.fail(Reason::BodyTooLarge))
     }
 
-    /// Returns why the response is 401, if the request lacks credentials that it needs.
-    fn access(&mut self, route: &Route, authenticates: bool) -> Option<&'static str> {
-        let (policy, client) = (&route.policy, self.question.client);
-        let is_listed = policy.sources.as_ref().is_some_and(|sources| sources.admit(client));
-        let needs_password = authenticates && policy.auth.is_some();
-        let token = policy.token.as_deref().filter(|_| authenticates);
-        let login = policy.oidc.as_deref().filter(|_| authenticates);
+    fn access_rules(&mut self, policy: &RoutePolicy, authenticates: bool) {
+        let client = self.question.client;
+        let is_listed = policy.sources.as_ref().map(|sources| sources.admit(client));
+        let is_choice = authenticates && policy.satisfy == Satisfy::Any;
         for (applies, text) in [
-            (authenticates && policy.either_suffices, "One way to authenticate is enough (satisfy: any)."),
-            (policy.sources.is_some() && !is_listed, &*format!("The address {client} alone is not allowed.")),
-            (is_listed, &*format!("The address {client} is allowed.")),
+            (is_choice, "One way to authenticate is enough (satisfy: any)."),
+            (is_listed == Some(false), &*format!("The address {client} alone is not allowed.")),
+            (is_listed == Some(true), &*format!("The address {client} is allowed.")),
             (policy.limits.is_some(), "The client must be within its rate and connection limits."),
-            (token.is_some(), &token.map(describe_token).unwrap_or_default()),
-            (needs_password, "A user name and password are required."),
-            (
-                authenticates && policy.external_auth.is_some(),
-                "The authentication service must allow the request.",
-            ),
-            (login.is_some(), &login.map(describe_login).unwrap_or_default()),
         ] {
             if applies {
                 self.add(Stage::Access, State::Works, text);
             }
         }
-        let headers = &Fields::from(self.question.request.headers());
-        if let Some(auth) = policy.api_keys.as_deref().filter(|_| authenticates) {
-            let text = format!(
-                "An API key is required in {}. The backend gets its name in {}.",
-                auth.field, auth.name_field
-            );
-            self.add_about(Stage::Access, text, Some(format!("Secret {}", auth.secret)));
-            let has_other_rule = token.is_some() || needs_password || policy.external_auth.is_some();
-            match (auth.is_offered(headers), policy.either_suffices) {
-                (true, true) => return None,
-                (false, true) if has_other_rule => {}
-                (false, _) => return Some("The request has no API key."),
-                (true, false) => {}
-            }
-        }
-        let lacks_token = token.map(|token| !dry_run::has_token(headers, &token.source));
-        if policy.either_suffices && (lacks_token == Some(false) || policy.external_auth.is_some()) {
-            None
-        } else if needs_password && !headers.contains(AUTHORIZATION) {
-            Some("Browsers ask for the password.")
-        } else if login.is_some() && !headers.contains(COOKIE) && !(needs_password && policy.either_suffices)
-        {
-            Some("Browsers are redirected to the login.")
-        } else {
-            let is_replaced = needs_password && policy.either_suffices;
-            (lacks_token == Some(true) && !is_replaced).then_some("The request has no token.")
+        for rule in policy.authentication.rules().iter().filter(|_| authenticates) {
+            let (more, object) = match rule {
+                AuthRule::ApiKey(auth) => (
+                    format!(" The backend gets its name in {}.", auth.name_field),
+                    Some(format!("Secret {}", auth.secret)),
+                ),
+                AuthRule::Oidc(_) => (" Browsers are redirected to it.".into(), None),
+                _ => (String::new(), None),
+            };
+            self.add_about(Stage::Access, describe_rule(rule) + &more, object);
         }
     }
 
@@ -395,22 +364,20 @@ impl<'a> Steps<'a> {
         self.add_problem(Stage::Access, outage);
     }
 
-    fn filters_of_rule(&mut self, route: Option<&Route>) -> Option<StatusCode> {
-        self.filters("rule", route?.policy.auth_filters.as_deref())
-    }
-
-    /// Returns the status if a Service has no endpoint to decide.
-    fn filters(&mut self, owner: &str, services: Option<&[AuthService<RoutePolicy>]>) -> Option<StatusCode> {
+    /// Returns the status if a Service that the request reaches has no endpoint to decide.
+    fn filters(
+        &mut self,
+        owner: &str,
+        services: Option<&[AuthService<RoutePolicy>]>,
+        is_reached: bool,
+    ) -> Option<StatusCode> {
         for AuthService { cluster, .. } in services? {
             let text = format!("The ExternalAuth filter of the {owner} must allow the request.");
             self.add_about(Stage::Access, text, Some(format!("Service {cluster}")));
             let known = self.survey.configuration.snapshot.clusters.get(cluster);
-            if known.is_none_or(|cluster| cluster.endpoints.is_empty()) {
+            if is_reached && known.is_none_or(|cluster| cluster.endpoints.is_empty()) {
                 self.add(Stage::Access, State::Fails, format!("Service {cluster} has no ready endpoint."));
-                let (reason, status) =
-                    (Reason::AuthFilterUnavailable, Reason::AuthFilterUnavailable.status());
-                self.local_response(&[], &LocalResponse { status, reason, location: None });
-                return Some(status);
+                return Some(self.fail(Reason::AuthFilterUnavailable));
             }
         }
         None
@@ -480,9 +447,7 @@ fn describe_share(served: &ServedRoute) -> String {
 }
 
 /// A dry run cannot tell whether credentials are accepted, or what the endpoint does.
-fn describe_forwarding(route: Option<&Route>, forwarding: &Forwarding) -> String {
-    let is_checked =
-        forwarding.authenticates || route.is_some_and(|route| route.policy.auth_filters.is_some());
+fn describe_forwarding(forwarding: &Forwarding, is_checked: bool) -> String {
     let step = match forwarding.target {
         None => "The gateway relays the connection",
         Some(_) if is_checked => "If the client is accepted, the gateway forwards the request",

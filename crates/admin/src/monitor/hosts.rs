@@ -272,8 +272,8 @@ impl ServedRoute {
     /// Whether it depends on an identity provider or on the server for shared rate limits.
     pub(super) fn needs_external_server(&self) -> bool {
         let policy = &self.route.policy;
-        policy.token.is_some()
-            || policy.oidc.is_some()
+        policy.authentication.token().is_some()
+            || policy.authentication.oidc().is_some()
             || policy.limits.as_ref().is_some_and(|limits| limits.has_shared_rate())
     }
 

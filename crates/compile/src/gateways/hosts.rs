@@ -9,6 +9,7 @@ use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::guards::GuardIndex;
 use portcullis_snapshot::hosts::REFUSED_OBJECT;
 use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction, Tenure};
 use portcullis_snapshot::paths::PathMatch;
@@ -299,13 +300,15 @@ impl HostBuilder<'_, '_> {
         let location_route =
             options.location_route(target.host, &routes, self.store, |it| self.routes.with_refusal(it));
         let of_listener = target.listener.clients.as_ref().map(|clients| clients.auth.clone());
+        let client_auth = of_listener.or(options.client_auth);
         Host {
             pattern: target.host.clone(),
+            guard_index: GuardIndex::new(&routes, client_auth.as_deref(), options.snippet.as_deref()),
             routes,
             unmatched: None,
             has_tls: target.listener.terminates_tls(),
             tls: options.tls,
-            client_auth: of_listener.or(options.client_auth),
+            client_auth,
             passthrough: None,
             snippet: options.snippet,
             location_route,

@@ -207,6 +207,6 @@ impl Clients {
 
 impl PartialEq for Clients {
     fn eq(&self, other: &Self) -> bool {
-        self.auth.is_same(&other.auth) && self.resolved == other.resolved
+        self.auth == other.auth && self.resolved == other.resolved
     }
 }

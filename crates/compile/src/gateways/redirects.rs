@@ -27,5 +27,5 @@ pub(super) fn compile(
             Location::keeping_scheme(host, port, path)
         }
     };
-    Some(Arc::new(Redirect { status: filter.status, location }))
+    Some(Arc::new(Redirect { status: filter.status, location, is_guard: true }))
 }

@@ -24,7 +24,7 @@ use super::listeners::CheckedListener;
 use super::{backends, redirects, weights};
 use crate::derived::{Change, Derived, Identity};
 use crate::host_wide::HostWide;
-use crate::hosts::policies::{GLOBAL_AUTH, PolicyDefaults, RoutePolicies};
+use crate::hosts::policies::{PolicyDefaults, RoutePolicies, RulePath};
 use crate::hosts::routes::{fit, shared};
 
 /// The host on a listener for which a route is compiled.
@@ -103,6 +103,7 @@ impl<'a> RouteBuilder<'a> {
             kind: route.owner.kind,
             created: route.owner.created,
             action: RouteAction::Fail,
+            withheld: Box::default(),
             fallback: fallback.map(|key| shared(key, &self.snapshot.clusters)),
             rewrite: (!rewrite.is_empty()).then(|| rewrite.into()),
             policy,
@@ -113,7 +114,7 @@ impl<'a> RouteBuilder<'a> {
         self.apply(&rule.filters, &mut built, target, candidate);
         let lacks_service = self.authenticate(&mut built.policy, target, candidate).is_none();
         let filter = redirects::compile(&rule.filters, matched, target.listener);
-        match (refusal, filter.or_else(|| effects.redirect.clone())) {
+        let mut built = match (refusal, filter.or_else(|| effects.redirect.clone())) {
             (Some(annotation), _) => Route { action: RouteAction::Refuse(annotation), ..built },
             _ if rule.unsupported.is_some() || lacks_service || target.listener.closed_by.is_some() => built,
             (None, Some(redirect)) => Route { action: RouteAction::Redirect(redirect), ..built },
@@ -121,7 +122,11 @@ impl<'a> RouteBuilder<'a> {
                 Some(response) => Route { action: RouteAction::Respond(response), ..built },
                 None => self.forward(built, target, candidate),
             },
+        };
+        if built.action.is_closed() {
+            built.withheld = rule.backends.iter().map(|backend| backend.name.clone()).collect();
         }
+        built
     }
 
     /// Also returns the annotation that closes the route.
@@ -131,21 +136,15 @@ impl<'a> RouteBuilder<'a> {
         candidate: Candidate<'_>,
     ) -> (Arc<RoutePolicy>, Option<&'static str>) {
         let Candidate { route, rule, matched, .. } = candidate;
-        let (settings, effects) = (&self.snapshot.settings, route.effects());
-        let resolved = self.policies.of(effects).clone();
         // `migrate` writes some paths of Ingresses as regular expressions.
-        let path = matched.path.trim_start_matches("(?i:").replace("\\.", ".").replace("\\-", "-");
-        let is_in = |locations: &[String]| {
-            target.options.exempts(locations, &route.owner.name, &path, matched.pattern.as_ref())
-        };
-        let is_unredirected = is_in(&settings.no_tls_redirect_locations);
-        let mut policy = if is_unredirected { &resolved.unredirected } else { &resolved.policy }.clone();
-        let mut refusal =
-            target.options.apply(&route.owner.name, &mut policy, self.derived()).or(resolved.refusal);
-        if !route.is_http() || is_in(&settings.no_auth_locations) {
-            policy = self.policies.without_global_auth(policy, effects);
-            refusal = refusal.filter(|setting| *setting != GLOBAL_AUTH);
+        let text = &matched.path.trim_start_matches("(?i:").replace("\\.", ".").replace("\\-", "-");
+        let (effects, path) = (route.effects(), RulePath { text, pattern: matched.pattern.as_ref() });
+        let (mut policy, mut own_refusal) = self.policies.for_path(effects, path, false);
+        if !route.is_http() {
+            self.policies.remove_global_auth(&mut policy, &mut own_refusal, effects);
         }
+        let mut refusal =
+            target.options.apply(&route.owner.name, &mut policy, self.derived()).or(own_refusal);
         // A handshake verifies the client against one set of authorities.
         if target.listener.clients.is_some() && route.requires_client_certificates() {
             refusal = Some("auth-tls-secret");

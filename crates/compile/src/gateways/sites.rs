@@ -6,6 +6,7 @@ use std::sync::Arc;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::clusters::ClusterMap;
 use portcullis_snapshot::gateways::{Listener, ListenerMode, SiteKey, UdpListener};
+use portcullis_snapshot::guards::GuardIndex;
 use portcullis_snapshot::hosts::{Host, RouteAction};
 use portcullis_snapshot::paths::PathMap;
 use portcullis_store::Store;
@@ -155,9 +156,11 @@ impl Compiled {
         let mut ids = self.gateways.hosts.get(&wider.pattern)?.attachments.iter().map(|it| &it.listener);
         let parents = self.gateways.parents.clone();
         let (_, listener) = state::find(&parents, ids.find(|id| id.to_string() == *current.id)?)?;
+        let routes = PathMap::new(sharing::challenges(store, &self.snapshot.hosts, host, listener));
         let challenges = Host {
             pattern: host.clone(),
-            routes: PathMap::new(sharing::challenges(store, &self.snapshot.hosts, host, listener)),
+            guard_index: GuardIndex::new(&routes, wider.client_auth.as_deref(), wider.snippet.as_deref()),
+            routes,
             unmatched: None,
             has_tls: wider.has_tls,
             tls: wider.tls.clone(),

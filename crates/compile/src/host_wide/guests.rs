@@ -7,8 +7,8 @@ use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::access_rules::Satisfy;
 use portcullis_settings::snippets::locations::LocationPath;
-use portcullis_snapshot::paths::patterns::PathPattern;
 use portcullis_store::annotations;
 use portcullis_store::routes::RouteSet;
 
@@ -21,25 +21,6 @@ const BOUND: &str = "does not lift the restrictions in the server-snippet of the
 impl HostWide {
     pub(super) fn is_guest(&self, object: &ObjectName) -> bool {
         self.owner.as_ref().is_some_and(|owner| owner.namespace != object.namespace)
-    }
-
-    /// Whether a path of `object` starts with one of the `locations` that a setting exempts. For a guest, so must all
-    /// matches of its `pattern`: `/healthz|/` would exempt the whole host.
-    pub fn exempts(
-        &self,
-        locations: &[String],
-        object: &ObjectName,
-        path: &str,
-        pattern: Option<&Arc<PathPattern>>,
-    ) -> bool {
-        let wider = pattern.filter(|it| (it.regex().is_some() || it.is_covering()) && self.is_guest(object));
-        let stays_below = |location: &str| {
-            let start = |it: &'_ Arc<PathPattern>| {
-                it.stem().get(..location.len()).is_some_and(|start| start.eq_ignore_ascii_case(location))
-            };
-            wider.is_none_or(start)
-        };
-        locations.iter().any(|it| !it.is_empty() && path.starts_with(it.as_str()) && stays_below(it))
     }
 
     /// Reports the options and paths of `guests` that take precedence over the owner's snippet in ingress-nginx.
@@ -88,7 +69,7 @@ fn lifting_annotation(host: &Snippet, guest: &RouteSet) -> Option<&'static str> 
         ("configuration-snippet", effects.snippet.as_ref().is_some_and(|it| !it.is_passive())),
         ("whitelist-source-range", has_rules && effects.sources.allowed.is_some()),
         ("denylist-source-range", has_rules && effects.sources.denied.is_some()),
-        ("satisfy", has_rules && effects.policy.either_suffices == Some(true)),
+        ("satisfy", has_rules && effects.policy.satisfy == Some(Satisfy::Any)),
         ("custom-http-errors", has_own_pages),
     ];
     options.into_iter().find_map(|(annotation, is_set)| is_set.then_some(annotation))

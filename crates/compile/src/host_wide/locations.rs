@@ -45,6 +45,7 @@ impl HostWide {
             created: author.created,
             action: refusal.map_or(RouteAction::NotFound, RouteAction::Refuse),
             policy: policy.into(),
+            withheld: Box::default(),
             fallback: None,
             rewrite: None,
             canary: None,

@@ -42,7 +42,7 @@ impl<'a> Hosts<'a> {
             let kinds = [PathMatch::Exact, PathMatch::Prefix, PathMatch::Text];
             let is_served = kinds.iter().any(|kind| claims.contains_key(&(*kind, bare.into())));
             let location = Location::parse(&format!("{path}$is_args$args")).ok()?.absolute();
-            let redirect = Redirect { status: StatusCode::MOVED_PERMANENTLY, location };
+            let redirect = Redirect { status: StatusCode::MOVED_PERMANENTLY, location, is_guard: false };
             let claim = PathClaim { set: claim.set, claimed: Claimed::Redirect(redirect.into()) };
             (is_start && !is_served).then(|| ((PathMatch::Exact, bare.into()), claim))
         };

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
+use portcullis_snapshot::authentication::AuthRule;
+use portcullis_snapshot::guards::Guard;
 use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction};
 use portcullis_snapshot::paths::{PathMap, PathMatch};
 use portcullis_store::annotations;
@@ -125,20 +127,17 @@ fn root<'a>(routes: &'a PathMap<Arc<Route>>, namespace: &str) -> Option<&'a Arc<
 
 /// An annotation that restricts access to `route` by more than the client address.
 fn closed_by(host: &Host, route: &Route) -> Option<&'static str> {
-    if let RouteAction::Refuse(annotation) = route.action {
-        return Some(annotation);
-    }
-    let restrictions = [
-        (host.client_auth.is_some(), "auth-tls-secret"),
-        (route.policy.token.is_some(), "jwt-issuer"),
-        (route.policy.api_keys.is_some(), "api-key-secret"),
-        (route.policy.auth.is_some(), "auth-secret"),
-        (route.policy.external_auth.is_some(), "auth-url"),
-        (route.policy.oidc.is_some(), "oidc-issuer"),
-        (host.snippet.as_ref().is_some_and(|snippet| !snippet.is_passive()), "server-snippet"),
-        (route.policy.snippet.is_some(), "configuration-snippet"),
-    ];
-    restrictions.into_iter().find(|(is_set, _)| *is_set).map(|(_, annotation)| annotation)
+    let annotation = |guard, of_script| match guard {
+        Guard::Closed(annotation) => Some(annotation),
+        Guard::ClientCertificate(_) => Some("auth-tls-secret"),
+        Guard::Authentication(rule) => Some(rule.annotation()),
+        Guard::AnyOf(rules, _) => rules.first().map(AuthRule::annotation),
+        Guard::Script(_) => Some(of_script),
+        Guard::Filter(_) | Guard::Answer(_) => Some(SSL_PASSTHROUGH),
+        Guard::Addresses(_) | Guard::Rate(_) => None,
+    };
+    let own = route.guards().find_map(|guard| annotation(guard, "configuration-snippet"));
+    own.or_else(|| host.guards().find_map(|guard| annotation(guard, "server-snippet")))
 }
 
 fn about(

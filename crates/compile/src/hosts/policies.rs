@@ -7,8 +7,10 @@ use ahash::HashMap;
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::header_rules::HeaderRules;
 use portcullis_settings::snippets::request_text::RequestText;
+use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::external_auth::ExternalAuth;
 use portcullis_snapshot::hosts::{HttpsRedirect, RoutePolicy};
+use portcullis_snapshot::paths::patterns::PathPattern;
 use portcullis_store::Store;
 use portcullis_store::routes::effects::{Effects, RouteDefaults};
 
@@ -16,13 +18,12 @@ use crate::derived::{Change, Derived, Identity};
 use crate::{backend_tls, contents, header_fields};
 
 /// The setting that closes routes if it is invalid.
-pub(crate) const GLOBAL_AUTH: &str = "global-auth-url";
+const GLOBAL_AUTH: &str = "global-auth-url";
+const CHALLENGES: &str = "/.well-known/acme-challenge";
 
 #[derive(Clone)]
 pub(crate) struct Resolved {
     pub policy: Arc<RoutePolicy>,
-    /// For paths that are never redirected to HTTPS.
-    pub unredirected: Arc<RoutePolicy>,
     /// An annotation that cannot be enforced: all requests are rejected.
     pub refusal: Option<&'static str>,
     /// Access is restricted, so requests that an invalid path could have matched are rejected.
@@ -39,7 +40,8 @@ pub(crate) struct PolicyDefaults {
 impl PolicyDefaults {
     pub fn new(store: &Store, settings: &Settings, options: RouteDefaults) -> Arc<Self> {
         let options = RouteDefaults { headers: header_fields::defaults(store, settings), ..options };
-        Arc::new(Self { plain: Resolved::new(Effects::default().over(&options), None, false), options })
+        let policy = Effects::default().over(&options).into();
+        Arc::new(Self { plain: Resolved { policy, refusal: None, restricts_access: false }, options })
     }
 
     /// The rules of `add-headers` and `proxy-set-headers`.
@@ -75,29 +77,58 @@ impl<'a> RoutePolicies<'a> {
         }
     }
 
-    /// `policy` for a path in the setting `no-auth-locations`.
-    pub fn without_global_auth(&self, mut policy: Arc<RoutePolicy>, effects: &Effects) -> Arc<RoutePolicy> {
-        if self.global_auth.is_none() || effects.login.is_some() {
-            return policy;
+    /// The policy of a rule for `path`, and the annotation that closes it. `is_nginx` for an Ingress with the controller
+    /// class of ingress-nginx, where `no-auth-locations` also lifts the annotations for passwords and `auth-url`.
+    pub fn for_path(
+        &mut self,
+        effects: &Arc<Effects>,
+        path: RulePath<'_>,
+        is_nginx: bool,
+    ) -> (Arc<RoutePolicy>, Option<&'static str>) {
+        let (mut policy, mut refusal) = self.with_refusal(effects);
+        let is_listed = |locations: &[String]| locations.iter().any(|location| path.is_below(location));
+        if is_listed(&self.settings.no_tls_redirect_locations) {
+            let is_challenge = path.is_below(CHALLENGES);
+            self.derived.change(&mut policy, Change::Unredirected { is_challenge }, |policy| {
+                (policy.redirect, policy.is_challenge) = (HttpsRedirect::Exempt, is_challenge);
+                policy.snippet.take_if(|_| is_challenge);
+            });
         }
-        self.derived.change(&mut policy, Change::NoGlobalAuth, |policy| policy.external_auth = None);
-        policy
+        if is_listed(&self.settings.no_auth_locations) {
+            if is_nginx {
+                self.remove_login(&mut policy);
+            }
+            self.remove_global_auth(&mut policy, &mut refusal, effects);
+        }
+        (policy, refusal)
     }
 
-    /// The same with the controller class of ingress-nginx, where annotations do not require a login either.
-    pub fn without_login(&self, mut policy: Arc<RoutePolicy>) -> Arc<RoutePolicy> {
-        if policy.auth.is_none() && policy.external_auth.is_none() {
-            return policy;
+    pub fn remove_global_auth(
+        &self,
+        policy: &mut Arc<RoutePolicy>,
+        refusal: &mut Option<&'static str>,
+        effects: &Effects,
+    ) {
+        refusal.take_if(|setting| *setting == GLOBAL_AUTH);
+        if self.global_auth.is_some() && effects.login.is_none() {
+            self.derived
+                .change(policy, Change::NoGlobalAuth, |policy| policy.authentication.remove_service());
         }
-        self.derived.change(&mut policy, Change::NoLogin, |policy| {
-            policy.auth = None;
+    }
+
+    fn remove_login(&self, policy: &mut Arc<RoutePolicy>) {
+        if policy.authentication.is_empty() {
+            return;
+        }
+        self.derived.change(policy, Change::NoLogin, |policy| {
             // The backend trusts these fields, so a client must not send them on this path either.
-            for name in policy.external_auth.take().iter().flat_map(|auth| &auth.response_fields) {
+            for name in policy.authentication.service().iter().flat_map(|auth| &auth.response_fields) {
                 let rules = Arc::make_mut(policy.headers.get_or_insert_default());
                 rules.request.insert(0, (name.clone(), RequestText::literal("")));
             }
+            policy.authentication.remove_password();
+            policy.authentication.remove_service();
         });
-        policy
     }
 
     /// The policy of routes without options.
@@ -141,24 +172,34 @@ impl<'a> RoutePolicies<'a> {
         let is_global = effects.login.is_none() && effects.global_login.unwrap_or(true);
         match self.global_auth.as_ref().filter(|_| is_global) {
             None => {}
-            Some(Ok(auth)) => policy.external_auth = Some(auth.clone()),
+            Some(Ok(auth)) => policy.authentication.set(AuthRule::Service(auth.clone())),
             Some(Err(())) => refusal = refusal.or(Some(GLOBAL_AUTH)),
         }
+        let plain = &self.defaults.plain.policy;
+        // The guards of the settings are also those of a shorter path.
         let restricts_access = refusal.is_some()
-            || policy.authenticates()
-            || policy.limits.is_some()
-            || policy.snippet != self.defaults.plain.policy.snippet
-            || policy.sources != self.defaults.plain.policy.sources;
-        if policy == *self.defaults.plain.policy {
-            return Resolved { refusal, restricts_access, ..self.defaults.plain.clone() };
-        }
-        Resolved::new(policy, refusal, restricts_access)
+            || effects.redirect.is_some()
+            || effects.response.is_some()
+            || policy.guards().any(|guard| plain.guards().all(|default| default != guard));
+        let policy = if policy == **plain { plain.clone() } else { policy.into() };
+        Resolved { policy, refusal, restricts_access }
     }
 }
 
-impl Resolved {
-    fn new(policy: RoutePolicy, refusal: Option<&'static str>, restricts_access: bool) -> Self {
-        let unredirected = RoutePolicy { redirect: HttpsRedirect::Exempt, snippet: None, ..policy.clone() };
-        Self { policy: policy.into(), unredirected: unredirected.into(), refusal, restricts_access }
+/// The path of a rule, as the settings with exempt locations compare it.
+#[derive(Clone, Copy)]
+pub(crate) struct RulePath<'a> {
+    pub text: &'a str,
+    pub pattern: Option<&'a Arc<PathPattern>>,
+}
+
+impl RulePath<'_> {
+    /// All matches of a regular expression must start with `location` too: `/healthz|/` would exempt the whole host.
+    fn is_below(self, location: &str) -> bool {
+        let stays_below = |pattern: &Arc<PathPattern>| {
+            pattern.stem().get(..location.len()).is_some_and(|start| start.eq_ignore_ascii_case(location))
+        };
+        let wider = self.pattern.filter(|it| it.regex().is_some() || it.is_covering());
+        !location.is_empty() && self.text.starts_with(location) && wider.is_none_or(stays_below)
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::clusters::ClusterMap;
+use portcullis_snapshot::guards::GuardIndex;
 use portcullis_snapshot::hosts::{Host, HostOwner};
 use portcullis_snapshot::paths::PathMap;
 
@@ -48,6 +49,7 @@ impl<'a> Hosts<'a> {
         let host = Host {
             pattern: residents.host.clone(),
             routes: PathMap::default(),
+            guard_index: GuardIndex::default(),
             unmatched: Some(route),
             has_tls: !set.tls.is_empty(),
             tls: None,

@@ -22,7 +22,7 @@ use super::Hosts;
 use super::canaries::{Canaries, CanaryRule};
 use super::claims::{Claimed, PathClaim, PathClaims};
 use super::paths::Key;
-use super::policies::GLOBAL_AUTH;
+use super::policies::RulePath;
 use crate::derived::{Change, Derived, Identity};
 use crate::host_wide::HostWide;
 
@@ -113,30 +113,28 @@ impl<'a> Hosts<'a> {
             Claimed::Refusal(rule) => (None, &rule.effects),
             Claimed::Redirect(_) | Claimed::Closed(_) => (None, &claim.set.effects),
         };
-        // ACME challenges always arrive over plain HTTP.
-        let is_in = |locations: &[String]| common.options.exempts(locations, claim.set.name(), path, pattern);
-        let is_unredirected = is_in(&self.settings.no_tls_redirect_locations);
         let effects = &match rule.map(|rule| &rule.answer) {
             Some(RuleAction::Forward(backend)) if common.tls_backends.contains(backend) => {
                 self.policies.with_tls(effects)
             }
             _ => effects.clone(),
         };
-        let resolved = self.policies.of(effects);
-        let policy = if is_unredirected { &resolved.unredirected } else { &resolved.policy };
-        let (mut policy, mut own_refusal) = (policy.clone(), resolved.refusal);
-        if is_in(&self.settings.no_auth_locations) {
-            policy = if self.is_nginx() {
-                self.policies.without_login(policy)
-            } else {
-                self.policies.without_global_auth(policy, effects)
-            };
-            own_refusal = own_refusal.filter(|setting| *setting != GLOBAL_AUTH);
-        }
+        let (exempted, is_nginx) = (RulePath { text: path, pattern }, self.is_nginx());
+        let (mut policy, own_refusal) = self.policies.for_path(effects, exempted, is_nginx);
         let (owner, derived) = (claim.set.name(), &self.policies.derived);
         let own_refusal =
             own_refusal.or(common.options.inherit_backend_tls(effects, self.store, &mut policy, derived));
         let refusal = common.options.apply(owner, &mut policy, derived).or(own_refusal);
+        let action = refusal.map_or_else(|| self.action(claim, common.clusters), RouteAction::Refuse);
+        let withheld = match &claim.claimed {
+            Claimed::Rule(Rule { answer: RuleAction::Forward(backend), .. })
+            | Claimed::Refusal(Rule { answer: RuleAction::Forward(backend), .. })
+                if action.is_closed() =>
+            {
+                [backend.service.clone()].into()
+            }
+            _ => Box::default(),
+        };
         Route {
             host: common.host.clone(),
             path: path.clone(),
@@ -144,10 +142,8 @@ impl<'a> Hosts<'a> {
             kind: Kind::Ingress,
             created: claim.set.owner.created,
             policy: fit(policy, *kind, derived),
-            action: match refusal {
-                Some(annotation) => RouteAction::Refuse(annotation),
-                None => self.action(claim, common.clusters),
-            },
+            action,
+            withheld,
             fallback: rule.and_then(|rule| fallback(rule, common.clusters)),
             rewrite: rule.and_then(|rule| self.rewrite(rule, pattern)),
             canary: None,
@@ -264,6 +260,7 @@ pub(super) fn of_default_backend(
         kind: Kind::Ingress,
         created: None,
         action: RouteAction::Forward(shared(ClusterKey::default_of(service), clusters)),
+        withheld: Box::default(),
         fallback: None,
         rewrite: None,
         policy,
@@ -283,6 +280,7 @@ fn reuse_route(new: Route, previous: Option<&Arc<Route>>, derived: &Derived) -> 
     let Some(previous) = previous else { return Arc::new(new) };
     let same = previous.action == new.action
         && derived.equal(&previous.policy, &new.policy)
+        && previous.withheld == new.withheld
         && previous.fallback == new.fallback;
     if same
         && previous.created == new.created

@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use portcullis_snapshot::paths::normalise_escapes;
+use portcullis_snapshot::paths::readings::unescape_reserved;
 use portcullis_snapshot::policies::{
     Action, Authorization, Condition, Group, Match, MatchEffect, PathTemplate, Readings, RequestMatch, Rule,
-    Scope, Values, canonical_network, unescape_reserved,
+    Scope, Values, canonical_network,
 };
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{

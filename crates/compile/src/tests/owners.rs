@@ -100,6 +100,7 @@ fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
             snippet,
             pattern: _,
             routes: _,
+            guard_index: _,
             location_route: _,
             unmatched: _,
             owner: _,
@@ -197,7 +198,7 @@ fn an_expression_of_a_guest_is_exempt_only_if_all_its_matches_are() {
         let guest = guest(pattern).with("use-regex", "true").with("auth-url", "http://login.test/");
         let world = world_with(as_nginx(), [owner("/cart"), guest]);
         let policy = &world.route(HOST, TOKEN).unwrap().policy;
-        let exemptions = [policy.redirect == HttpsRedirect::Exempt, policy.external_auth.is_none()];
+        let exemptions = [policy.redirect == HttpsRedirect::Exempt, policy.authentication.is_empty()];
         assert_eq!(exemptions, [is_exempt; 2], "{pattern}");
     }
 }

@@ -237,10 +237,10 @@ fn basic_authentication_uses_the_secret_of_the_ingress() {
     let with_secret = |value| ingress("asks").annotation(SECRET, value).path("a.test", "/", "web");
     let other = ingress("other").path("b.test", "/", "web").object();
     let mut world = World::new([with_secret("users").object(), other]);
-    let auth = |world: &World| world.route("a.test", "/").unwrap().policy.auth.clone();
+    let auth = |world: &World| world.route("a.test", "/").unwrap().policy.authentication.password().cloned();
     let reported = |world: &World| -> Vec<&str> {
         let reasons = world.reasons().into_iter().map(|(reason, _)| reason);
-        reasons.filter(|reason| !["ServiceNotFound", "IncompleteAnnotation"].contains(reason)).collect()
+        reasons.filter(|reason| *reason != "ServiceNotFound").collect()
     };
     assert_eq!(world.serves("a.test", "/"), "503 auth-secret");
     assert_eq!(reported(&world), ["SecretNotFound"]);

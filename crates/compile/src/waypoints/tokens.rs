@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_settings::Settings;
+use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::hosts::{REFUSED_OBJECT, Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::mesh_services::WaypointRoutes;
 use portcullis_snapshot::providers::Provider;
@@ -75,7 +76,8 @@ impl<'a> Applicable<'a> {
         let [http1, http2] = [&usual.http1, &usual.http2].map(|route| {
             let action =
                 if tokens.is_some() { route.action.clone() } else { RouteAction::Refuse(REFUSED_OBJECT) };
-            let policy = RoutePolicy { mesh_tokens: tokens.clone(), ..RoutePolicy::clone(&route.policy) };
+            let mut policy = RoutePolicy::clone(&route.policy);
+            tokens.iter().for_each(|tokens| policy.authentication.set(AuthRule::MeshToken(tokens.clone())));
             Arc::new(Route { action, policy: policy.into(), ..Route::clone(route) })
         });
         Some(WaypointRoutes { http1, http2 })

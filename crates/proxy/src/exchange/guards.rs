@@ -4,6 +4,7 @@
 //! otherwise a policy change between the two could leave a denied exchange open. Always authorize against the newest
 //! snapshot, even if the request started under an older one.
 
+mod grants;
 mod service;
 
 use std::cell::{Cell, RefCell};
@@ -28,6 +29,8 @@ use portcullis_tls::mesh::{ChainStatus, MeshClient};
 use portcullis_tls::spiffe::SpiffeId;
 use slab::Slab;
 
+use self::grants::Checked;
+pub use self::grants::{Credentials, Grant, OpenGrant};
 use self::service::ServiceExchange;
 pub use self::service::ServiceTunnel;
 use super::budgets::{Budgets, Exhausted, InFlight};
@@ -43,6 +46,7 @@ struct Inner {
     /// Earliest expiry of a client certificate, in Unix seconds. Closed exchanges do not update it, so it can be too
     /// early but never too late.
     next_expiry: Cell<u64>,
+    checked: Cell<Checked>,
     decisions: RefCell<HashMap<PolicyDecision, u64>>,
     dry_run_results: RefCell<HashMap<DryRunResult, u64>>,
 }
@@ -53,6 +57,7 @@ impl Default for Inner {
             exchanges: RefCell::default(),
             change_count: Cell::default(),
             next_expiry: Cell::new(u64::MAX),
+            checked: Cell::default(),
             decisions: RefCell::default(),
             dry_run_results: RefCell::default(),
         }
@@ -65,6 +70,8 @@ struct Exchange {
     destination: Option<Destination>,
     service: Option<Box<ServiceExchange>>,
     authorization: AuthorizationRecord,
+    /// With the revision of the snapshot at its last check.
+    grant: Option<(Rc<Grant>, Option<u64>)>,
     in_flight: Option<InFlight>,
     denied: bool,
     waker: Option<Waker>,
@@ -191,6 +198,7 @@ impl ExchangeRegistry {
             destination: None,
             service: None,
             authorization: AuthorizationRecord::default(),
+            grant: None,
             in_flight: None,
             denied: false,
             waker: None,

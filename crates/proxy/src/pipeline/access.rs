@@ -5,7 +5,7 @@
 //! knows enough, because they also guard what the gateway answers itself, and it stops for the filters of a
 //! [`listener`]. Mesh policies depend on the endpoint and apply in `forward`.
 
-mod addresses;
+pub mod addresses;
 pub mod api_key;
 pub mod auth_filter;
 pub mod blocked;
@@ -13,6 +13,7 @@ pub mod certificate;
 pub mod closed;
 pub mod digest;
 mod external;
+pub mod grants;
 mod limits;
 pub mod listener;
 pub mod login_cache;
@@ -21,19 +22,21 @@ pub mod oidc;
 mod outcome;
 mod password;
 pub mod password_checks;
+pub mod rehearsal;
 mod token;
 pub mod token_cache;
 
+use std::mem::take;
 use std::rc::Rc;
 
+use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::hosts::RoutePolicy;
 
-use self::addresses::Listing;
-pub use self::external::{check_login_route, may_seek_approval};
+use self::addresses::Requirement;
+pub use self::external::may_seek_approval;
 use self::limits::Accepted;
 use self::oidc::cache::OpenSession;
-use self::outcome::{Identity, RuleOutcome, Tally};
-pub use self::token::has_token;
+use self::outcome::{Challenge, Identity, RuleOutcome, Tally};
 use super::context::{LoginRole, RequestContext};
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
@@ -74,24 +77,36 @@ async fn identify(
     context: &mut RequestContext<'_>,
 ) -> Result<Admitted, Box<Refusal>> {
     let policy = &matched.route.policy;
-    if (policy.token.is_some() || policy.mesh_tokens.is_some()) && token::is_in_query(request) {
-        context.record.withhold_query();
+    let (mut accepted, mut for_key) = (Accepted::default(), Challenge::default());
+    // Credentials must not reach the log or an error page, even if no rule gets to check them.
+    for rule in policy.authentication.rules() {
+        if matches!(rule, AuthRule::MeshToken(_) | AuthRule::Token(_)) && token::is_in_query(request) {
+            context.record.withhold_query();
+        }
+        match rule {
+            AuthRule::MeshToken(tokens) => {
+                context.record.withhold_fields(|name| tokens.reads_or_writes(name))
+            }
+            AuthRule::ApiKey(auth) => match api_key::exchange(request, auth, context) {
+                Ok(key) => accepted.api_key = Some(key),
+                Err(challenge) => for_key = challenge,
+            },
+            AuthRule::Token(_) | AuthRule::Password(_) | AuthRule::Service(_) | AuthRule::Oidc(_) => {}
+        }
     }
-    if let Some(tokens) = &policy.mesh_tokens {
-        context.record.withhold_fields(|name| tokens.reads_or_writes(name));
-    }
-    let key = policy.api_keys.as_ref().map(|auth| api_key::exchange(request, auth, context));
-    let mut accepted =
-        Accepted { api_key: matches!(key, Some(RuleOutcome::Allow(_))), ..Accepted::default() };
     let is_limited = policy.limits.is_some()
         && !context.accel.as_ref().is_some_and(|accel| accel.is_counted_by(&matched.route.ingress));
-    let mut admitted = if screen(request, matched, context)? {
-        authenticate(request, matched, key, &mut accepted, context).await?
+    let authenticates = screen(request, matched, context)?;
+    let mut admitted = if authenticates {
+        authenticate(request, matched, for_key, &mut accepted, context).await?
     } else {
         Admitted(optional_claims(request, policy, &mut accepted).await, None)
     };
     if is_limited {
         limits::admit_credentials(request, &matched.route, &accepted, admitted.session(), context)?;
+    }
+    if authenticates {
+        context.grant = grants::new(request, &matched.route, context.scripted.as_deref(), accepted);
     }
     if let Some(services) = &policy.auth_filters {
         let Matched { route, certificate, .. } = matched;
@@ -109,7 +124,7 @@ async fn optional_claims(
     policy: &RoutePolicy,
     accepted: &mut Accepted,
 ) -> Identity {
-    if let Some(auth) = policy.token.as_ref().filter(|auth| !auth.fields.is_empty() || auth.keeps_claims)
+    if let Some(auth) = policy.authentication.token().filter(|auth| !auth.fields.is_empty() || auth.keeps_claims)
         // Boxed, to keep the future of other requests small.
         && let RuleOutcome::Allow(identity) = Box::pin(token::check(request, auth, None, &mut accepted.claims)).await
     {
@@ -126,13 +141,10 @@ pub fn screen(
     context: &mut RequestContext<'_>,
 ) -> Result<bool, Box<Refusal>> {
     let (route, policy) = (&matched.route, &matched.route.policy);
-    let has_login = policy.authenticates();
-    let either_suffices = has_login && policy.either_suffices;
-    let authenticates = match addresses::check(request, route, context.scripted.as_deref()) {
-        Listing::Allowed if either_suffices => false,
-        Listing::Denied if !either_suffices => return Err(Refusal::address_denied()),
-        Listing::Barred => return Err(Refusal::address_denied()),
-        _ => has_login,
+    let authenticates = match addresses::requirement(request, route, context.scripted.as_deref()) {
+        Requirement::Nothing => false,
+        Requirement::Authentication => true,
+        Requirement::Denied => return Err(Refusal::address_denied()),
     };
     closed::check_route(route)?;
     if policy.limits.is_some() {
@@ -145,40 +157,47 @@ pub fn screen(
     Ok(authenticates)
 }
 
-/// Asks for the token, then for the password and the authentication service, as nginx does. The login is last,
-/// so that it starts only if nothing else decides. Large futures are boxed, so that other rules do not pay for them.
+/// `for_key` is the challenge if no API key was accepted. Large futures are boxed, so that other rules do not pay for
+/// them.
 async fn authenticate(
     request: &ClientRequest<'_>,
     matched: &Matched,
-    of_api_key: Option<RuleOutcome>,
+    mut for_key: Challenge,
     accepted: &mut Accepted,
     context: &mut RequestContext<'_>,
 ) -> Result<Admitted, Box<Refusal>> {
-    let policy = &matched.route.policy;
-    let mut tally = Tally::new(policy.either_suffices);
-    if let Some(tokens) = &policy.mesh_tokens {
-        tally.add(mesh_token::check(request, tokens, &mut context.claims).await)?;
-    }
-    of_api_key.map_or(Ok(()), |outcome| tally.add(outcome))?;
-    if let Some(auth) = policy.token.as_ref().filter(|_| tally.is_open()) {
-        tally.add(token::check(request, auth, context.grpc.as_ref(), &mut accepted.claims).await)?;
-    }
-    if let Some(auth) = policy.auth.as_ref().filter(|_| tally.is_open()) {
-        let outcome = Box::pin(password::check(request, auth, &matched.route.ingress.namespace)).await;
-        accepted.password = matches!(outcome, RuleOutcome::Allow(_));
-        tally.add(outcome)?;
-    }
-    if let Some(auth) = policy.external_auth.as_ref().filter(|_| tally.is_open()) {
-        tally.add(Box::pin(external::check(request, matched, auth, context)).await)?;
-    }
-    let mut session = None;
-    if let Some(login) = policy.oidc.as_ref().filter(|_| tally.is_open()) {
-        let checked = oidc::check(request, login, context.own_cookies.as_ref()).await;
-        session = checked.as_ref().ok().cloned();
-        if checked.is_err() {
-            context.login_role = LoginRole::Responds;
+    let (policy, namespace) = (&matched.route.policy, &matched.route.ingress.namespace);
+    let (mut tally, mut session) = (Tally::new(policy.satisfy), None);
+    for rule in policy.authentication.rules() {
+        if !tally.is_open() {
+            break;
         }
-        tally.add(checked.err().unwrap_or(RuleOutcome::Allow(Identity::default())))?;
+        tally.add(match rule {
+            AuthRule::MeshToken(tokens) => mesh_token::check(request, tokens, &mut context.claims).await,
+            AuthRule::ApiKey(_) if accepted.api_key.is_some() => RuleOutcome::allow(),
+            AuthRule::ApiKey(_) => RuleOutcome::Challenge(take(&mut for_key)),
+            AuthRule::Token(auth) => {
+                token::check(request, auth, context.grpc.as_ref(), &mut accepted.claims).await
+            }
+            AuthRule::Password(auth) => match Box::pin(password::check(request, auth, namespace)).await {
+                Ok(user) => {
+                    accepted.user = Some(user);
+                    RuleOutcome::allow()
+                }
+                Err(outcome) => outcome,
+            },
+            AuthRule::Service(auth) => Box::pin(external::check(request, matched, auth, context)).await,
+            AuthRule::Oidc(login) => match oidc::check(request, login, context.own_cookies.as_ref()).await {
+                Ok(open) => {
+                    session = Some(open);
+                    RuleOutcome::allow()
+                }
+                Err(outcome) => {
+                    context.login_role = LoginRole::Responds;
+                    outcome
+                }
+            },
+        })?;
     }
     tally.conclude(context.grpc.as_ref()).map(|identity| Admitted(identity, session))
 }

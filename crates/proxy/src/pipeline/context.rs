@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 use std::num::NonZeroU16;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue, Version};
-use portcullis_base::fields::Fields;
 use portcullis_base::message::Request;
 use portcullis_base::work::Allowance;
 use portcullis_settings::snippets::request_text::RequestText;
@@ -24,6 +24,7 @@ use super::responses;
 use super::scripted::{self, Scripted};
 use super::settings::RequestSettings;
 use crate::client::body::RequestBody;
+use crate::exchange::guards::Grant;
 use crate::exchange::headers::websocket::ExtendedConnect;
 use crate::exchange::record::Record;
 
@@ -52,6 +53,8 @@ pub struct RequestContext<'a> {
     /// At a waypoint: of the verified token, for the policies.
     pub claims: Option<Arc<Claims>>,
     pub filtering: Option<Box<Filtering>>,
+    /// Set if an API key or a password has admitted the request.
+    pub grant: Option<Rc<Grant>>,
     /// The `Cookie` field as the client sent it, if it has a cookie of the gateway's own login.
     pub own_cookies: Option<HeaderValue>,
     pub login_role: LoginRole,
@@ -91,13 +94,10 @@ pub struct Filtering {
     pub for_client: Vec<(HeaderName, HeaderValue, bool)>,
 }
 
-/// The way of a request through the filters of its listener.
+/// The filters of a listener that have allowed a request.
+#[derive(Clone)]
 pub struct ListenerPass {
     pub filters: Arc<ListenerFilters>,
-    /// They have not allowed the request yet.
-    pub is_due: bool,
-    /// The fields about the client certificate.
-    pub certificate: Fields,
     /// For a subrequest, the route that matched before the filters.
     pub route: Option<Arc<Route>>,
 }
@@ -137,6 +137,7 @@ impl<'a> RequestContext<'a> {
             login_cookies: None,
             claims: None,
             filtering: None,
+            grant: None,
             own_cookies: None,
             login_role: LoginRole::None,
             error_page: None,
@@ -149,11 +150,6 @@ impl<'a> RequestContext<'a> {
     /// Whether a field of the request is from a filter of its listener.
     pub fn is_vouched(&self, name: &HeaderName) -> bool {
         self.filtering.as_ref().is_some_and(|filtering| filtering.vouched.contains(name))
-    }
-
-    /// Set if the stage `route` has stopped for the filters of a listener.
-    pub fn due_filters(&mut self) -> Option<&mut ListenerPass> {
-        self.filtering.as_mut()?.listener.as_mut().filter(|pass| pass.is_due)
     }
 
     /// Keeps what the response needs of `request`: its header rules with their variables, and the request for an error
@@ -193,8 +189,8 @@ impl<'a> RequestContext<'a> {
         let gets_page = self.grpc.is_none()
             && self.connection.subrequest.is_none()
             && scripted.is_none_or(|scripted| !scripted.has_own_body);
-        self.error_page =
-            matched.filter(|_| gets_page).and_then(|route| ErrorPage::new(request, route, scripted));
+        let page_for = |route| ErrorPage::new(request, route, scripted, forwarding.is_some());
+        self.error_page = matched.filter(|_| gets_page).and_then(page_for);
         self.record.add_variables(logged);
         if let Some(id) = request.subrequest_id() {
             self.record.set_request_id(id);

@@ -9,12 +9,14 @@ use portcullis_base::work;
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::gateways::ListenerFilters;
 use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::providers::Provider;
 use portcullis_telemetry::reasons::Reason;
 
 use super::connection::ClientConnection;
 use super::context::RequestContext;
 use super::prepare::{destination, rewrite};
 use super::refusal::Refusal;
+use super::route::Selection;
 use super::{access, receive, route};
 use crate::client::body::RequestBody;
 
@@ -22,15 +24,26 @@ pub struct Routing {
     /// Set if they must allow the request first.
     pub listener_filters: Option<Arc<ListenerFilters>>,
     pub route: Option<Arc<Route>>,
+    /// Set if the request gets past the redirects, the address rules and the closures.
+    pub admission: Option<Admission>,
+    /// For a client that authentication and the filters allow.
     pub outcome: Result<Forwarding, LocalResponse>,
+}
+
+#[derive(Default)]
+pub struct Admission {
+    /// The client must pass the authentication of the route.
+    pub authenticates: bool,
+    /// Without their documents, the response is 503.
+    pub providers: Vec<Arc<Provider>>,
+    /// Set if the request lacks credentials. Those that it has count as valid.
+    pub refusal: Option<LocalResponse>,
 }
 
 pub struct Forwarding {
     pub cluster: Arc<Cluster>,
     /// After rewrites; `None` for a connection that is relayed as bytes.
     pub target: Option<Uri>,
-    /// The client must pass the authentication of the route first.
-    pub authenticates: bool,
 }
 
 /// A response of the gateway itself.
@@ -40,26 +53,32 @@ pub struct LocalResponse {
     pub location: Option<HeaderValue>,
 }
 
+impl From<Box<Refusal>> for LocalResponse {
+    fn from(refusal: Box<Refusal>) -> Self {
+        let (status, reason) = (refusal.status(), refusal.reason);
+        Self { status, reason, location: refusal.into_response(None).headers_mut().take(LOCATION) }
+    }
+}
+
 impl ClientConnection {
     pub fn dry_run(&self, request: Request<()>) -> Routing {
         let mut head = request.map(|()| RequestBody::Empty);
         let settings = self.pipeline.settings();
         let authority = receive::authority(self, &head, &settings);
         let mut context = RequestContext::new(self, &settings, &head);
+        let mut admission = None;
         let outcome = match authority {
-            Ok(ref authority) => work::bounded(|| self.rehearse(&mut head, authority.as_ref(), &mut context))
-                .unwrap_or_else(|| Err(Refusal::matching_limit())),
+            Ok(ref authority) => {
+                work::bounded(|| self.rehearse(&mut head, authority.as_ref(), &mut context, &mut admission))
+                    .unwrap_or_else(|| Err(Refusal::matching_limit()))
+            }
             Err(refusal) => Err(refusal),
         };
-        let outcome = outcome.map_err(|refusal| LocalResponse {
-            status: refusal.status(),
-            reason: refusal.reason,
-            location: refusal.into_response(None).headers_mut().take(LOCATION),
-        });
+        let outcome = outcome.map_err(LocalResponse::from);
         // Otherwise the record would export a span, and count the request in the metrics of its route.
         context.record.trace = None;
         let listener_filters = context.filtering.take().and_then(|it| it.listener).map(|pass| pass.filters);
-        Routing { listener_filters, route: context.record.route.take(), outcome }
+        Routing { listener_filters, route: context.record.route.take(), admission, outcome }
     }
 
     fn rehearse<'a>(
@@ -67,20 +86,24 @@ impl ClientConnection {
         head: &'a mut Request<RequestBody>,
         authority: Option<&'a HeaderValue>,
         context: &mut RequestContext<'a>,
+        admission: &mut Option<Admission>,
     ) -> Result<Forwarding, Box<Refusal>> {
         let mut request = receive::receive(self, head, authority, context)?;
-        let mut matched = route::select(&mut request, context);
-        if let Some(pass) = context.due_filters() {
-            pass.is_due = false;
-            matched = route::select(&mut request, context);
-        }
-        let matched = matched?;
-        let authenticates = access::screen(&request, &matched, context)?;
-        if authenticates {
-            access::check_login_route(&request, &matched, context.scripted.as_deref())?;
-            if matched.route.policy.oidc.is_some() && !matched.route.policy.either_suffices {
-                access::oidc::check_scheme(&request)?;
+        let matched = loop {
+            match route::select(&mut request, context)? {
+                Selection::Matched(matched) => break matched,
+                // The snapshot does not change, so this happens once.
+                Selection::NeedsFilters(due) => {
+                    context.filtering.get_or_insert_default().listener = Some(due.pass)
+                }
             }
+        };
+        let authenticates = access::screen(&request, &matched, context)?;
+        let admission = admission.insert(Admission { authenticates, ..Admission::default() });
+        if authenticates {
+            let outcome =
+                access::rehearsal::authenticate(&request, &matched, context, &mut admission.providers);
+            admission.refusal = outcome.err().map(LocalResponse::from);
         }
         if matched.route.policy.auth_filters.is_some() {
             route::redirects::follow(&request, &matched.route, context.scripted.as_deref())?;
@@ -94,6 +117,6 @@ impl ClientConnection {
         )?;
         let rewritten = rewrite::plan(&request, &destination.route, &mut context.scripted)?;
         let target = rewritten.and_then(|rewritten| rewritten.target).or_else(|| Some(request.uri().clone()));
-        Ok(Forwarding { cluster: destination.cluster, target, authenticates })
+        Ok(Forwarding { cluster: destination.cluster, target })
     }
 }

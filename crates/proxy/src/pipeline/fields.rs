@@ -53,7 +53,8 @@ pub fn vouched<'a>(
     let set = rules.flat_map(|rules| &rules.request).map(|(name, _)| name);
     let filters = policy.auth_filters.iter().flat_map(|services| &**services);
     let identity = policy.identity_fields().chain(filters.flat_map(|it| it.filter.response_fields()));
-    let keeps_password = policy.auth.is_some() && settings.controller_class == NGINX_CONTROLLER;
+    let keeps_password =
+        policy.authentication.password().is_some() && settings.controller_class == NGINX_CONTROLLER;
     let mut names = Vec::from_iter(keeps_password.then_some(AUTHORIZATION));
     // `collect` would step through all these adapters for each name.
     set.chain(identity)

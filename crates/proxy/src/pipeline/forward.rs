@@ -24,6 +24,9 @@ pub async fn forward(
     let rules = backend.policy.retries.as_ref();
     let retries = rules.map_or(context.settings.retries, |rules| context.settings.retries.with(rules));
     let guard = connection.pipeline.worker.exchanges.register(connection.policy_peer());
+    if let Some(grant) = context.grant.take() {
+        guard.set_grant(grant);
+    }
     let forwarded = {
         let _attempts = context.record.attempts(&guard);
         send::send(connection, &guard, backend, about_client, head, &retries, interim).await

@@ -89,7 +89,7 @@ pub fn prepare<'a>(
             head.extensions_mut().insert(claims);
         }
     }
-    if policy.oidc.is_some() {
+    if policy.authentication.oidc().is_some() {
         introduce_user(&admitted, head, &mut about_client);
     }
     if destination.is_fallback() && context.settings.settings.controller_class == NGINX_CONTROLLER {

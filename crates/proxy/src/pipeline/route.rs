@@ -6,6 +6,7 @@ mod local;
 mod logins;
 mod matching;
 mod misdirected;
+pub mod readings;
 pub mod redirects;
 mod reserved;
 mod snippets;
@@ -21,7 +22,8 @@ use portcullis_snapshot::hosts::Route;
 
 pub use self::reserved::withhold_unrouted;
 use super::access::certificate::{self, CertificateFields};
-use super::access::{closed, listener};
+use super::access::closed;
+use super::access::listener::{self, DueFilters};
 use super::context::RequestContext;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
@@ -37,27 +39,36 @@ pub struct Matched {
     pub service: Option<Arc<Cluster>>,
 }
 
+pub enum Selection {
+    Matched(Matched),
+    /// The stage must start again once they have allowed the request.
+    NeedsFilters(Box<DueFilters>),
+}
+
 #[inline]
 pub fn select(
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
-) -> Result<Matched, Box<Refusal>> {
+) -> Result<Selection, Box<Refusal>> {
     let worker = &context.connection.pipeline.worker;
-    let matched = worker.with_snapshot(|snapshot| {
+    let selection = worker.with_snapshot(|snapshot| {
         let reservations = reserved::of_host(request, snapshot, context.connection);
         let removal =
             reservations.as_ref().map_or(Ok(()), |all| reserved::remove(request, snapshot, all, context));
-        if snapshot.has_logins {
-            logins::intercept(request, snapshot, context)?;
+        if snapshot.has_logins
+            && let Some(due) = logins::intercept(request, snapshot, context)?
+        {
+            return Ok(Selection::NeedsFilters(due));
         }
         removal?;
-        let matched = find(request, snapshot, context)?;
-        if let Some(all) = &reservations {
+        let selection = find(request, snapshot, context)?;
+        if let (Some(all), Selection::Matched(matched)) = (&reservations, &selection) {
             reserved::finish(request, snapshot, all, &matched.route, context)?;
         }
-        Ok::<_, Box<Refusal>>(matched)
+        Ok::<_, Box<Refusal>>(selection)
     })?;
-    if matched.route.policy.follows_accel && loses_fields(request, &matched, context) {
+    let Selection::Matched(matched) = &selection else { return Ok(selection) };
+    if matched.route.policy.follows_accel && loses_fields(request, matched, context) {
         context.accel.get_or_insert_default().client_fields = Some(request.headers().clone());
     }
     let (scripted, of_route) = (context.scripted.as_deref(), matched.route.policy.headers.as_deref());
@@ -72,7 +83,7 @@ pub fn select(
         }
     }
     Refusal::check_work()?;
-    Ok(matched)
+    Ok(selection)
 }
 
 /// Whether the header of the client cannot be recovered from the request for the backend. Most requests need no copy.
@@ -95,7 +106,7 @@ fn find(
     request: &ClientRequest<'_>,
     snapshot: &Snapshot,
     context: &mut RequestContext<'_>,
-) -> Result<Matched, Box<Refusal>> {
+) -> Result<Selection, Box<Refusal>> {
     let connection = context.connection;
     closed::check_blocklists(request)?;
     // The gateway's own 2xx must not pass for the decision of an authentication service.
@@ -105,7 +116,7 @@ fn find(
     }
     if let Some(tunnel) = &connection.tunnel {
         let (route, cluster) = waypoint::destination(snapshot, tunnel, request.head())?;
-        return Ok(Matched { route, certificate: None, service: Some(cluster) });
+        return Ok(Selection::Matched(Matched { route, certificate: None, service: Some(cluster) }));
     }
     let (view, route) = matching::find(request, snapshot);
     let view = &view;
@@ -114,9 +125,8 @@ fn find(
         local::answer_acme_challenge(view)?;
         misdirected::check(view)?;
     }
-    listener::check(view, context)?;
-    if is_visitor {
-        matching::check_escapes(view, route)?;
+    if let Some(due) = listener::check(view, context)? {
+        return Ok(Selection::NeedsFilters(due));
     }
 
     // Variables of snippets read the result.
@@ -143,7 +153,8 @@ fn find(
     answer.map_or(Ok(()), Err)?;
 
     let Some((host, route)) = matched else { return Err(Refusal::no_route()) };
-    let route = snippets::at_route(view, host, route, context)?;
+    let route = snippets::at_route(view, host, route, &mut context.scripted, &mut context.record.route)?;
+    readings::check(view, host, &route, context.scripted.as_deref())?;
     if is_visitor {
         redirects::to_https(view, host, &route)?;
     }
@@ -155,5 +166,5 @@ fn find(
     if route.policy.auth_filters.is_none() {
         redirects::follow(request, &route, context.scripted.as_deref())?;
     }
-    Ok(Matched { route, certificate, service: None })
+    Ok(Selection::Matched(Matched { route, certificate, service: None }))
 }

@@ -13,6 +13,7 @@ use portcullis_settings::snippets::script::Course;
 use portcullis_settings::snippets::variables::{Inherited, OwnerVariables};
 use portcullis_snapshot::hosts::Route;
 
+use super::accel::Redirected;
 use super::receive::request::ClientRequest;
 
 #[derive(Default)]
@@ -34,8 +35,13 @@ pub struct Scripted {
     pub fields: Vec<ResponseRule>,
     /// The canonical path after a rewrite.
     pub path: Option<String>,
-    /// The target that `proxy_pass` writes. Variables do not see it.
-    pub passed_target: Option<Uri>,
+    /// The rewritten path that has selected the route, with its query.
+    pub selected_by: Option<String>,
+    /// The target with which a guest has sent the request to another namespace. It is `$request_uri` there, so that no
+    /// guard judges the path of the guest.
+    pub handed_over: Option<String>,
+    /// The target that `proxy_pass` writes, also without the parts from the request. Variables do not see it.
+    pub passed_target: Option<(Uri, String)>,
     /// The route's own rewrite does not apply to this path.
     pub is_final: bool,
     /// The namespace that owns the host, if that has a snippet.
@@ -55,6 +61,16 @@ pub struct Scripted {
 pub struct Checkpoint(Assigned, Vec<ResponseRule>);
 
 impl Scripted {
+    /// The start of a run in which snippets see the canonical `path` in place of that of `request`.
+    pub fn for_path(request: &ClientRequest<'_>, path: &str) -> Box<Self> {
+        let mut scripted = Box::new(Self { path: Some(path.to_owned()), ..Self::default() });
+        scripted.assigned.target = Some(scripted.with_query(request, path));
+        // Its `internal` locations accept the request with this path too.
+        scripted.rewritten_by =
+            request.head().extensions().get::<Redirected>().map(|it| it.namespace.clone());
+        scripted
+    }
+
     /// The current path, in canonical form.
     pub fn path<'a>(&'a self, request: &'a ClientRequest<'_>) -> &'a str {
         self.path.as_deref().unwrap_or(request.path())
@@ -86,7 +102,8 @@ impl Scripted {
 
     /// Forgets what holds only for the current route or location.
     pub fn leave_route(&mut self) {
-        (self.locations, self.course, self.is_final) = Default::default();
+        (self.locations, self.is_final) = Default::default();
+        self.course = Course { written: self.course.written.take(), ..Course::default() };
     }
 
     /// Sets the results of the owner aside. The guest starts with the variables of the `common` snippets.
@@ -127,6 +144,11 @@ impl Scripted {
     }
 }
 
+/// The canonical path that has selected the route, with its query.
+pub fn selecting_target(scripted: Option<&Scripted>, request: &ClientRequest<'_>) -> String {
+    scripted.and_then(|scripted| scripted.selected_by.clone()).unwrap_or_else(|| request.canonical_target())
+}
+
 /// The header rules of the host, then those of the route, then those of the locations.
 pub fn header_rules<'a>(
     scripted: Option<&'a Scripted>,
@@ -147,7 +169,9 @@ pub fn values<'a>(
 ) -> RequestValues<'a> {
     let inherited = inherited(scripted, request, route);
     let (assigned, route) = (scripted.map(|scripted| &scripted.assigned), route.map(|route| route as _));
-    RequestValues { assigned, route, inherited, ..request.values() }
+    let values = request.values();
+    let target = scripted.and_then(|scripted| scripted.handed_over.as_deref()).unwrap_or(values.target);
+    RequestValues { assigned, route, inherited, target, ..values }
 }
 
 /// `values` as `rules` read them, which are an item of [`header_rules`].

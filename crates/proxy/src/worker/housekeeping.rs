@@ -8,10 +8,12 @@ use std::time::Duration;
 use portcullis_base::clock;
 use portcullis_net::deadlines::Tick;
 use tokio::sync::watch;
+use tokio::task::spawn_local;
 
 use super::shared::Worker;
+use crate::pipeline::access::grants;
 
-/// Interval for closing idle connections to backends.
+/// Interval for closing idle connections to backends, and for checking the credentials of open exchanges.
 const SWEEP: Duration = Duration::from_secs(1);
 
 pub struct Housekeeping {
@@ -30,16 +32,26 @@ impl Housekeeping {
         state.journal.flush();
         self.worker.pipeline.refresh();
         let wall_clock = clock::seconds();
-        state.with_snapshot(|snapshot| state.exchanges.reauthorize(snapshot, wall_clock));
+        let revision = state.with_snapshot(|snapshot| {
+            state.exchanges.reauthorize(snapshot, wall_clock);
+            snapshot.revision
+        });
         state.exchanges.flush(&self.worker.stats().policies);
         let now = state.deadlines.now();
         if now.since(self.swept.get()) >= SWEEP {
             self.swept.set(now);
             upstream.sweep();
             state.budgets.sweep();
+            if state.exchanges.has_unchecked_grants(revision) {
+                let open = state.exchanges.take_unchecked_grants(revision);
+                spawn_local(grants::recheck(self.worker.pipeline.clone(), open));
+            }
         }
         self.worker.stats().upstream_idle.set(upstream.idle() as u64);
-        let sweep = (!upstream.is_empty() || !state.budgets.is_empty()).then_some(SWEEP);
+        let is_due = !upstream.is_empty()
+            || !state.budgets.is_empty()
+            || state.exchanges.has_unchecked_grants(revision);
+        let sweep = is_due.then_some(SWEEP);
         sweep.into_iter().chain(state.exchanges.time_to_next_expiry(wall_clock)).min()
     }
 }

@@ -6,6 +6,14 @@ use http::Method;
 use ipnet::IpNet;
 use portcullis_base::work;
 
+/// How the address rules and the ways to authenticate of a route combine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Satisfy {
+    All,
+    /// An allowed address or one credential is enough.
+    Any,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessRules {
     rules: Vec<Rule>,

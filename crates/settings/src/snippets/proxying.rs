@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use portcullis_base::names::object::{ObjectName, is_label};
 
+use super::access_rules::Satisfy;
 use super::request_text::RequestText;
 
 /// The upstream of ingress-nginx, which forwards to the Service in `$proxy_upstream_name`.
@@ -69,8 +70,7 @@ pub struct ProxyOptions {
     pub connect_timeout: Option<Duration>,
     pub read_timeout: Option<Duration>,
     pub send_timeout: Option<Duration>,
-    /// `satisfy any`.
-    pub either_suffices: Option<bool>,
+    pub satisfy: Option<Satisfy>,
     /// `auth_basic off`.
     pub skips_password: bool,
     /// `auth_request off`.
@@ -87,7 +87,7 @@ impl ProxyOptions {
             connect_timeout: self.connect_timeout.or(outer.connect_timeout),
             read_timeout: self.read_timeout.or(outer.read_timeout),
             send_timeout: self.send_timeout.or(outer.send_timeout),
-            either_suffices: self.either_suffices.or(outer.either_suffices),
+            satisfy: self.satisfy.or(outer.satisfy),
             skips_password: self.skips_password || outer.skips_password,
             skips_login: self.skips_login || outer.skips_login,
             sets_host: self.sets_host.or(outer.sets_host),

@@ -71,6 +71,10 @@ impl RequestText {
         Self([Piece::Text(text.into())].into())
     }
 
+    pub fn without_variables(&self) -> String {
+        self.fill_groups(&[])
+    }
+
     /// Bytes that are not UTF-8 become U+FFFD.
     pub fn fill(&self, request: &RequestValues<'_>) -> String {
         lossy(self.fill_bytes(request))

@@ -109,6 +109,8 @@ pub enum ScriptOutcome {
 pub struct Course {
     /// A `rewrite` has matched.
     pub is_rewritten: bool,
+    /// The replacement of the last `rewrite`, without the parts from the request.
+    pub written: Option<String>,
     /// `$proxy_upstream_name`.
     pub backend: Option<ServicePort>,
     /// Of the last `if` that was entered.
@@ -218,6 +220,7 @@ impl Run<'_> {
     fn rewrite(&mut self, rewrite: &RewriteDirective) -> Option<ScriptOutcome> {
         self.assigned.groups = rewrite.pattern.groups(self.current_path())?;
         self.course.is_rewritten = true;
+        self.course.written = Some(rewrite.replacement.without_variables());
         let mut target = self.fill(&rewrite.replacement);
         let sent = self.assigned.target.as_deref().unwrap_or(self.request.target);
         let query = sent.split_once('?').map_or("", |(_, query)| query);

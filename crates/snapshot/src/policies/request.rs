@@ -9,6 +9,7 @@ use portcullis_base::work;
 use portcullis_tokens::claims::Claims;
 
 use super::StringMatch;
+use crate::paths::readings::{Step, readings, unescape_reserved};
 use crate::paths::{canonical_path, forwarded_path, normalise_escapes};
 
 /// A request as its backend gets it.
@@ -27,43 +28,40 @@ pub struct RequestAttributes {
 #[derive(Debug)]
 pub struct RequestPath {
     forwarded: String,
-    /// What some backends read instead: they decode slashes, or remove `;` and what follows it in a segment. Usually
-    /// there are none.
+    /// The readings with other segments. Usually there are none.
     others: Vec<String>,
-    /// Readings without empty segments, or after [`unescape_reserved`]. They count only where a match denies: in Istio,
-    /// `/a/{**}/` allows `/a//`.
+    /// Readings without empty segments, or with reserved characters decoded. They count only where a match denies: in
+    /// Istio, `/a/{**}/` allows `/a//`.
     variants: Vec<String>,
+    /// Not all readings can be computed, so it matches all patterns that deny and none that allows.
+    is_unknown: bool,
 }
 
 impl RequestPath {
-    /// An invalid path is empty. Such requests are rejected before policies apply.
+    /// Requests with an invalid path are rejected before policies apply.
     pub fn new(raw: &str) -> Self {
-        let canonical = canonical_path(raw).unwrap_or_default().into_owned();
-        let forwarded = Some(forwarded_path(raw, &canonical)).filter(|path| path.contains("//"));
-        let forwarded = forwarded.and_then(|path| normalise_escapes(path).ok());
-        let mut others = Vec::new();
-        if canonical.contains(['%', ';']) {
-            let bare = without_parameters(&canonical);
-            let decoded = [&canonical, &bare].map(|path| path.replace("%2F", "/").replace("%5C", "/"));
-            let all = decoded.iter().chain([&bare]).filter_map(|path| canonical_path(path).ok());
-            others.extend(all.filter(|path| *path != canonical).map(String::from));
-            others.dedup();
-        }
-        let all = others.iter().chain([&canonical]).chain(&forwarded);
-        let mut variants: Vec<_> = all.filter_map(|path| unescape_reserved(path)).collect();
-        let forwarded = match forwarded {
-            Some(forwarded) => {
-                variants.push(canonical);
-                forwarded
-            }
-            None => canonical,
-        };
-        Self { forwarded, others, variants }
+        const STEPS: [Step; 4] =
+            [Step::DecodeSlashes, Step::DecodeBackslashes, Step::DropParameters, Step::DecodeReserved];
+        let known = canonical_path(raw).and_then(|canonical| {
+            let (others, mut variants) = (readings(&canonical, &STEPS[..3])?, readings(&canonical, &STEPS)?);
+            variants.retain(|variant| !others.contains(variant));
+            let forwarded = match forwarded_path(raw, &canonical) {
+                with_empty_segments if with_empty_segments.contains("//") => {
+                    let forwarded = normalise_escapes(with_empty_segments)?;
+                    variants.extend(unescape_reserved(&forwarded).into_iter().chain([canonical.to_string()]));
+                    forwarded
+                }
+                _ => canonical.into_owned(),
+            };
+            Ok(Self { forwarded, others, variants, is_unknown: false })
+        });
+        known.unwrap_or(Self { forwarded: String::new(), others: vec![], variants: vec![], is_unknown: true })
     }
 
     fn matches(&self, readings: Readings, pattern: impl Fn(&str) -> bool) -> bool {
         let mut all = [&self.forwarded].into_iter().chain(&self.others);
         match readings {
+            _ if self.is_unknown => readings == Readings::Any,
             Readings::Any => all.chain(&self.variants).any(|path| pattern(path)),
             Readings::All => all.all(|path| pattern(path)),
             Readings::Forwarded => pattern(&self.forwarded),
@@ -90,21 +88,6 @@ impl Readings {
             MatchEffect::Allows => Self::All,
         }
     }
-}
-
-/// Decodes the characters that a segment can contain with or without an escape, such as `@`. Most backends take both
-/// for the same. `None` if `path`, whose escapes are normalized, has none of them.
-pub fn unescape_reserved(path: &str) -> Option<String> {
-    if !path.contains('%') {
-        return None;
-    }
-    let decode = |text: String, it: char| text.replace(&format!("%{:02X}", u32::from(it)), &it.to_string());
-    Some("!$&'()*+,:;=@".chars().fold(path.to_owned(), decode)).filter(|decoded| decoded != path)
-}
-
-fn without_parameters(path: &str) -> String {
-    let segments = path.split('/').map(|segment| segment.split_once(';').map_or(segment, |(name, _)| name));
-    segments.collect::<Vec<_>>().join("/")
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

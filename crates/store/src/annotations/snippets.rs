@@ -10,10 +10,8 @@ use portcullis_settings::snippets::request_text::unknown_variables;
 use portcullis_settings::snippets::{Context, Origin, Snippet};
 use portcullis_snapshot::client_auth::VerifyClient;
 
-use super::external_auth::OF_AUTH_URL;
 use super::row::{
-    Access::Guard, Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid, OnInvalid::Closes, Reader,
-    annotations,
+    Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid, OnInvalid::Closes, Reader, annotations,
 };
 use super::stated::Stated;
 use super::{backend_tls, client_certificates};
@@ -130,19 +128,19 @@ fn for_route(stated: &mut Stated, owned: Owned) {
 pub const ROWS: &[Annotation] = annotations! {
     /// nginx configuration for all routes of the hosts of the Ingress, also those of other Ingresses.
     /// [snippets.md](snippets.md) lists the supported directives and variables. With any other that may restrict
-    /// access, requests get 503, and the diagnostic names each with an alternative. Does not apply to paths in the
-    /// setting `no-tls-redirect-locations`. On a host of [another namespace](shared-hosts.md), it applies only to the
+    /// access, requests get 503, and the diagnostic names each with an alternative. Does not apply to
+    /// ACME challenges. On a host of [another namespace](shared-hosts.md), it applies only to the
     /// paths of its own namespace. The setting `allow-snippet-annotations` can forbid all snippet annotations.
     "server-snippet": OF_SERVER => for_server,
-        CLOSES_HOSTS, "none", "location = /internal { deny all; }", Guard;
+        CLOSES_HOSTS, "none", "location = /internal { deny all; }";
     /// nginx configuration for the routes of the Ingress, see [snippets.md](snippets.md).
     "configuration-snippet": OF_ROUTE => for_route,
-        Closes, "none", "more_set_headers \"X-Frame-Options: DENY\";", Guard;
+        Closes, "none", "more_set_headers \"X-Frame-Options: DENY\";";
     /// nginx configuration for requests to `auth-url`: `proxy_set_header`, `set`, `auth_request_set`, `if`, and
     /// `return`, whose status counts as that of the service.
     "auth-snippet": OF_LOGIN => |stated, owned| {
             note("auth-snippet", &owned, stated);
             stated.login.snippet = Some(owned.0.into());
         },
-        Closes, "none", "proxy_set_header X-Tenant $host;", OF_AUTH_URL;
+        Closes, "none", "proxy_set_header X-Tenant $host;";
 };

@@ -267,6 +267,8 @@ pub struct ErrorEffects {
     pub statuses: Option<Box<[StatusCode]>>,
     /// Replace only errors of the gateway.
     pub keeps_backend: Option<bool>,
+    /// `default-backend` is also the Service of a rule.
+    pub is_own_backend: bool,
 }
 
 /// Options for whole hosts, including the rules of other objects. `compile::ownership` limits them if another namespace
@@ -513,6 +515,7 @@ impl ErrorEffects {
             statuses: statuses.clone(),
             replaces_backend: !self.keeps_backend.unwrap_or(defaults.keeps_backend_errors),
             default_backend: service.map(|service| Arc::new(ClusterKey::default_of(service))),
+            is_own_backend: own_backend.is_some() && self.is_own_backend,
         }))
     }
 }

@@ -1,17 +1,26 @@
 //! Identity providers whose documents cannot be fetched.
 
+use std::sync::Arc;
+
 use portcullis_proxy::exchange::providers::Outage;
+use portcullis_snapshot::providers::Provider;
 
 use super::Checks;
 use crate::monitor::hosts::ServedRoute;
 use crate::monitor::problem::{Problem, State};
 
 impl Checks<'_> {
+    /// Whether the fetches from `provider` fail, and none has succeeded.
+    pub fn lacks_keys(&self, provider: &Arc<Provider>) -> bool {
+        let outage = self.configuration.providers.as_ref().and_then(|providers| providers.outage(provider));
+        outage.is_some_and(|(_, has_keys)| !has_keys)
+    }
+
     /// Requests cause the fetches, so a provider has no problem before the first one that needs it.
     pub fn provider(&self, served: &ServedRoute) -> Option<Problem> {
         let policy = &served.route.policy;
-        let of_token = policy.token.as_ref().map(|auth| (&auth.provider, "jwt"));
-        let of_login = policy.oidc.as_ref().map(|login| (&login.client.provider, "oidc"));
+        let of_token = policy.authentication.token().map(|auth| (&auth.provider, "jwt"));
+        let of_login = policy.authentication.oidc().map(|login| (&login.client.provider, "oidc"));
         let problems = of_token.into_iter().chain(of_login).filter_map(|(provider, prefix)| {
             let (Outage { error, since }, has_keys) =
                 self.configuration.providers.as_ref()?.outage(provider)?;

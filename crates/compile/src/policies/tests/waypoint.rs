@@ -209,8 +209,19 @@ fn other_readings_of_a_path_never_help_the_client() {
     }
     for (action, field) in [("DENY", "paths"), ("ALLOW", "notPaths")] {
         let spec = format!("action: {action}, rules: [{{to: [{{operation: {{{field}: [/a/b]}}}}]}}]");
-        let denied =
-            ["/a/b", "/a//b", "/a//%62", "/a%2fb", "/%2Fa/b", "/a%5Cb", "/a/b;x", "/a;x/b", "/a%2Fb;x"];
+        let denied = [
+            "/a/b",
+            "/a//b",
+            "/a//%62",
+            "/a%2fb",
+            "/%2Fa/b",
+            "/a%5Cb",
+            "/a/b;x",
+            "/a;x/b",
+            "/a%2Fb;x",
+            "/a%3Bx/b",
+            "/a/c/..%3B/b",
+        ];
         assert_decides(&[&spec], &["/a//c", "/a%2Fc", "/a/c;b"], &denied);
     }
 }

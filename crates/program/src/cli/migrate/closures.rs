@@ -31,8 +31,10 @@ impl<'a> Closure<'a> {
     pub fn all_of(served: &Served<'a>, snapshot: &'a Snapshot) -> Vec<Self> {
         let Served { host, route, .. } = served;
         let mut all = Vec::new();
-        if route.policy.redirect != HttpsRedirect::Exempt {
+        if !route.policy.is_challenge {
             all.extend(snapshot.settings.unenforced_restrictions.iter().map(|key| Self::Setting(key)));
+        }
+        if route.policy.redirect != HttpsRedirect::Exempt {
             all.extend(
                 host.client_auth.iter().filter(|it| it.check().is_none()).map(|_| Self::ClientCertificates),
             );

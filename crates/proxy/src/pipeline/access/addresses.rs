@@ -1,12 +1,21 @@
 //! The address lists of a route, and `allow` and `deny` of snippets.
 
-use portcullis_snapshot::hosts::{HttpsRedirect, Route};
+use portcullis_settings::snippets::access_rules::Satisfy;
+use portcullis_snapshot::hosts::Route;
 
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::scripted::Scripted;
 
+/// What a route requires of a client with its address, the least first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Requirement {
+    Nothing,
+    Authentication,
+    Denied,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Listing {
+enum Listing {
     Allowed,
     Denied,
     /// Denied by the owner of the host, so `satisfy: any` does not help.
@@ -16,7 +25,20 @@ pub enum Listing {
 }
 
 #[inline]
-pub fn check(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> Listing {
+pub fn requirement(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> Requirement {
+    let authenticates = !route.policy.authentication.is_empty();
+    let is_choice = authenticates && route.policy.satisfy == Satisfy::Any;
+    match listing(request, route, scripted) {
+        Listing::Allowed if is_choice => Requirement::Nothing,
+        Listing::Denied if !is_choice => Requirement::Denied,
+        Listing::Barred => Requirement::Denied,
+        _ if authenticates => Requirement::Authentication,
+        _ => Requirement::Nothing,
+    }
+}
+
+#[inline]
+fn listing(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> Listing {
     if route.policy.sources.is_none() && scripted.is_none() {
         return Listing::Unlisted;
     }
@@ -26,7 +48,7 @@ pub fn check(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scrip
     let sources = route.policy.sources.as_deref();
     let own = route.policy.snippet.as_ref().map(|snippet| &snippet.access).filter(|rules| !rules.is_empty());
     // As in nginx, the rules of a route replace those of its host.
-    let inherits = sources.is_none() && route.policy.redirect != HttpsRedirect::Exempt;
+    let inherits = sources.is_none() && !route.policy.is_challenge;
     let host = scripted.and_then(|scripted| scripted.host.as_ref()).filter(|_| inherits);
     let rules = own.or(host.map(|snippet| &snippet.access));
     let listing = |address| match rules.and_then(|rules| rules.outcome(address)) {

@@ -5,10 +5,10 @@
 
 use http::HeaderValue;
 use portcullis_base::fields::AsValue;
-use portcullis_snapshot::api_keys::ApiKeyAuth;
+use portcullis_snapshot::api_keys::{ApiKeyAuth, KeyId};
 use portcullis_telemetry::reasons::Reason;
 
-use super::outcome::{Challenge, Identity, RuleOutcome};
+use super::outcome::Challenge;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::fields::is_one_of;
 use crate::pipeline::receive::request::ClientRequest;
@@ -17,13 +17,12 @@ pub fn exchange(
     request: &mut ClientRequest<'_>,
     auth: &ApiKeyAuth,
     context: &mut RequestContext<'_>,
-) -> RuleOutcome {
+) -> Result<KeyId, Challenge> {
     let (headers, kept) =
         (request.headers(), context.accel.as_ref().and_then(|accel| accel.api_key.as_ref()));
     let kept = kept.filter(|(field, _)| *field == auth.field).map(|(_, line)| line.as_value());
     let lines = || headers.get_all(&auth.field).chain(kept);
-    let name_in = |line| auth.keys.name_of(auth.key_in(line)?);
-    let valid = lines().find_map(|line| Some((line.owned(), name_in(line)?.clone())));
+    let valid = lines().find_map(|line| Some((line.owned(), auth.keys.find(auth.key_in(line)?)?)));
     let (is_repeated, is_offered) = (lines().nth(1).is_some(), auth.is_offered(headers));
 
     // Other values of `Authorization` are for other rules, or for the backend.
@@ -36,13 +35,13 @@ pub fn exchange(
     }
     request.remove_fields(removed);
 
-    let Some((_, name)) = valid else { return RuleOutcome::Challenge(challenge(auth, is_offered)) };
-    context.record.set_field(&auth.name_field, &name);
+    let (_, (key, name)) = valid.ok_or_else(|| challenge(auth, is_offered))?;
+    context.record.set_field(&auth.name_field, name);
     request.add_field(&auth.name_field, name);
-    RuleOutcome::Allow(Identity::default())
+    Ok(key)
 }
 
-fn challenge(auth: &ApiKeyAuth, is_offered: bool) -> Challenge {
+pub fn challenge(auth: &ApiKeyAuth, is_offered: bool) -> Challenge {
     let line = if auth.is_bearer() { "Bearer".into() } else { format!("ApiKey header=\"{}\"", auth.field) };
     Challenge {
         lines: HeaderValue::try_from(line).into_iter().collect(),
@@ -56,7 +55,9 @@ fn challenge(auth: &ApiKeyAuth, is_offered: bool) -> Challenge {
 /// Takes the key from a request that the stage `route` has answered, for its error page and its log record.
 #[cold]
 pub fn conceal(request: &mut ClientRequest<'_>, context: &mut RequestContext<'_>) {
-    if let Some(auth) = context.record.route.as_ref().and_then(|route| route.policy.api_keys.clone()) {
-        exchange(request, &auth, context);
+    if let Some(auth) =
+        context.record.route.as_ref().and_then(|route| route.policy.authentication.api_key().cloned())
+    {
+        _ = exchange(request, &auth, context);
     }
 }

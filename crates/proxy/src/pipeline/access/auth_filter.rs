@@ -29,6 +29,7 @@ use crate::pipeline::context::RequestContext;
 use crate::pipeline::fields::{OutgoingFields, afford, is_one_of};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
+use crate::pipeline::scripted;
 use crate::pipeline::subrequest::{self, Outgoing};
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::{FailureReason, UpstreamError};
@@ -38,6 +39,8 @@ use crate::upstream::retries::Retries;
 pub struct Scope<'a> {
     /// Its budget pays for request bodies.
     pub namespace: &'a Arc<str>,
+    /// The path and the query to judge: those that select the route.
+    pub target: String,
     /// The fields about the client certificate.
     pub certificate: Fields,
     /// The fields in which other rules report an identity. The Service must not get those of the client.
@@ -57,6 +60,7 @@ pub async fn check_rule(
 ) -> Result<(), Box<Refusal>> {
     let scope = Scope {
         namespace: &route.ingress.namespace,
+        target: scripted::selecting_target(context.scripted.as_deref(), request),
         certificate: certificate.map(CertificateFields::to_map).unwrap_or_default(),
         vouched: route.policy.identity_fields().cloned().collect(),
         timeout: route.policy.read_timeout,
@@ -131,12 +135,13 @@ async fn ask(
     let decided = async {
         match &filter.protocol {
             AuthProtocol::Http { prefix, response_fields } => {
-                let outgoing = by_http::request(request, prefix, &filter.request_fields, fields, body)?;
+                let outgoing =
+                    by_http::request(request, prefix, &scope.target, &filter.request_fields, fields, body)?;
                 let (response, _in_flight) = send(request, service, outgoing).await?;
                 by_http::verdict(response, response_fields, deadlines).await
             }
             AuthProtocol::Grpc => {
-                let (outgoing, headers) = by_grpc::request(request, service, fields, body)?;
+                let (outgoing, headers) = by_grpc::request(request, &scope.target, service, fields, body)?;
                 let (response, _in_flight) = send(request, service, outgoing).await?;
                 by_grpc::verdict(&by_grpc::message(response).await?, &headers)
             }

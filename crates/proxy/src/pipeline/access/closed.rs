@@ -1,6 +1,6 @@
 //! Refusals that no credential lifts: blocklists, and restrictions that cannot be enforced.
 
-use portcullis_snapshot::hosts::{HttpsRedirect, REFUSED_OBJECT, REFUSED_PATH, Route, RouteAction};
+use portcullis_snapshot::hosts::{REFUSED_OBJECT, REFUSED_PATH, Route, RouteAction};
 use portcullis_telemetry::reasons::Reason;
 
 use crate::pipeline::receive::request::ClientRequest;
@@ -22,11 +22,11 @@ pub fn check_blocklists(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>>
     }
 }
 
-/// Denies requests while a setting that restricts access cannot be enforced, except on exempt paths.
+/// Denies requests while a setting that restricts access cannot be enforced, except for ACME challenges.
 #[inline]
 pub fn check_settings(settings: &RequestSettings, route: &Route) -> Result<(), Box<Refusal>> {
     match settings.settings.unenforced_restrictions.first() {
-        Some(setting) if route.policy.redirect != HttpsRedirect::Exempt => Err(Refusal::new(
+        Some(setting) if !route.policy.is_challenge => Err(Refusal::new(
             Reason::UnsupportedProtection,
             format!(
                 "all routes are closed: the setting {setting} restricts access, but is invalid or not supported"

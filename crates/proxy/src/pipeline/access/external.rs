@@ -104,11 +104,12 @@ fn run_snippet(
     scripted: &mut Option<Box<Scripted>>,
 ) -> Option<StatusCode> {
     let statements = auth.snippet.as_ref().map(|snippet| &snippet.statements).filter(|it| !it.is_empty())?;
-    let assigned = &mut scripted.get_or_insert_default().assigned;
+    let Scripted { assigned, handed_over, .. } = &mut **scripted.get_or_insert_default();
     // In nginx, `$uri` and `$args` are those of the subrequest. A condition that is never true there must allow nothing.
     let target = assigned.target.replace("/_external-auth".into());
     let (values, fields, course) =
         (scripted::values(None, request, Some(route)), &mut Vec::new(), &mut Course::default());
+    let values = RequestValues { target: handed_over.as_deref().unwrap_or(values.target), ..values };
     let outcome = Run { request: values, path: request.path(), assigned, fields, course }.run(statements);
     assigned.target = target;
     if let ScriptOutcome::Reply { status, .. } = outcome { Some(status) } else { None }
@@ -124,7 +125,7 @@ async fn response_for(
     let connection = request.visitor().connection;
     let (cache, deadlines) = (&connection.pipeline.login_cache, &connection.pipeline.worker.deadlines);
     let values = scripted::values(scripted, request, Some(&matched.route));
-    let url = url_for(request, auth, &values)?;
+    let url = url_for(request, auth, scripted, &values)?;
     let route = scripted.and_then(|scripted| scripted.base.as_ref()).unwrap_or(&matched.route);
     let key = auth
         .cache
@@ -169,8 +170,8 @@ pub fn may_seek_approval(request: &ClientRequest<'_>) -> bool {
 /// headers that are empty by now.
 fn client_of<'a>(request: &'a ClientRequest<'_>, route: &'a Route) -> [&'a [u8]; 2] {
     let (policy, headers) = (&route.policy, request.headers());
-    let name = policy.api_keys.as_ref().and_then(|auth| headers.get(&auth.name_field));
-    let token = policy.token.as_ref().and_then(|auth| token::find(headers, &auth.source).ok()?);
+    let name = policy.authentication.api_key().and_then(|auth| headers.get(&auth.name_field));
+    let token = policy.authentication.token().and_then(|auth| token::find(headers, &auth.source).ok()?);
     [name.map(Value::as_bytes), token].map(Option::unwrap_or_default)
 }
 
@@ -188,22 +189,29 @@ fn status_for(error: &SubrequestError) -> Result<StatusCode, Box<Refusal>> {
 }
 
 /// Fails if the configuration gives the subrequest no receiver. Sends nothing.
-pub fn check_login_route(
+pub fn check_receiver(
     request: &ClientRequest<'_>,
     matched: &Matched,
+    auth: &ExternalAuth,
     scripted: Option<&Scripted>,
 ) -> Result<(), Box<Refusal>> {
-    let Some(auth) = &matched.route.policy.external_auth else { return Ok(()) };
     let values = scripted::values(scripted, request, Some(&matched.route));
-    subrequest_for(request, matched, auth, &url_for(request, auth, &values)?, &values).map(drop)
+    subrequest_for(request, matched, auth, &url_for(request, auth, scripted, &values)?, &values).map(drop)
 }
 
 fn url_for(
     request: &ClientRequest<'_>,
     auth: &ExternalAuth,
+    scripted: Option<&Scripted>,
     values: &RequestValues<'_>,
 ) -> Result<Uri, Box<Refusal>> {
-    auth.url.fill_with(&request.url(), Some(values)).and_then(|url| url.parse().ok()).ok_or_else(unavailable)
+    let mut url = request.url();
+    if let Some(target) = scripted.and_then(|scripted| scripted.handed_over.as_deref()) {
+        let (path, query) =
+            target.split_once('?').map_or((target, None), |(path, query)| (path, Some(query)));
+        (url.path, url.canonical, url.query) = (path, path, query);
+    }
+    auth.url.fill_with(&url, Some(values)).and_then(|url| url.parse().ok()).ok_or_else(unavailable)
 }
 
 fn subrequest_for(
@@ -255,7 +263,8 @@ fn fields_for(
         writer.set(&HeaderName::from_static(name), value);
     }
     // The service could take them for the claims of a verified token. Those that can have credentials are still there.
-    matched.route.policy.token.iter().flat_map(|it| &it.fields).for_each(|(name, _)| writer.set(name, None));
+    let of_token = matched.route.policy.authentication.token().into_iter().flat_map(|it| &it.fields);
+    of_token.for_each(|(name, _)| writer.set(name, None));
     if afford(auth.request_fields.len(), writer.headers.len()) {
         auth.request_fields.iter().for_each(|(name, value)| writer.set(name, filled(value, values)));
     }

@@ -9,13 +9,14 @@ use http_body::Body;
 use portcullis_base::work;
 use portcullis_net::subscriber::network_of;
 use portcullis_settings::snippets::request_text::RequestValues;
+use portcullis_snapshot::api_keys::KeyId;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
 use portcullis_snapshot::limits::{Credential, LimitKey, Limits};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
 
 use super::oidc::cache::OpenSession;
-use super::password;
+use crate::exchange::guards::Credentials;
 use crate::exchange::limiter::{ExceededLimit, LimitedObject, Slot};
 use crate::exchange::record::Record;
 use crate::pipeline::context::RequestContext;
@@ -27,8 +28,8 @@ use crate::pipeline::{responses, scripted};
 /// The credentials that rules have accepted. With `satisfy: any`, a request can have others that none has checked.
 #[derive(Default)]
 pub struct Accepted {
-    pub api_key: bool,
-    pub password: bool,
+    pub api_key: Option<KeyId>,
+    pub user: Option<Credentials>,
     /// Only if a limit reads them.
     pub claims: Option<Rc<Claims>>,
 }
@@ -78,13 +79,10 @@ pub fn admit_credentials(
             Credential::Claim(name) => accepted.claims.as_ref().map(|it| it.values(name).join(",").into()),
             Credential::Login => session.map(|it| it.subject().into()),
             Credential::ApiKey => {
-                let auth = policy.api_keys.as_ref().filter(|_| accepted.api_key);
+                let auth = policy.authentication.api_key().filter(|_| accepted.api_key.is_some());
                 auth.and_then(|auth| Some(request.headers().get(&auth.name_field)?.as_bytes().into()))
             }
-            Credential::User => {
-                let auth = policy.auth.as_ref().filter(|_| accepted.password);
-                auth.and_then(|auth| password::user(request.headers(), auth))
-            }
+            Credential::User => accepted.user.as_ref().map(|user| user.name.clone()),
         };
         Some(value.unwrap_or_default().into())
     };

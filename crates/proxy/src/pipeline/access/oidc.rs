@@ -36,13 +36,35 @@ use crate::pipeline::refusal::Refusal;
 
 const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 
+/// Why no session allows a request.
+pub enum NoSession {
+    /// The browser is sent to the provider.
+    LogsIn,
+    Refused(RuleOutcome),
+}
+
 /// Returns the session that allows the request. `cookies` is the `Cookie` field of the client, if it has one of a login.
 pub async fn check(
     request: &ClientRequest<'_>,
     login: &OidcLogin,
     cookies: Option<&HeaderValue>,
 ) -> Result<Rc<OpenSession>, RuleOutcome> {
-    check_scheme(request).map_err(RuleOutcome::Deny)?;
+    match session(request, login, cookies) {
+        Ok(session) => Ok(session),
+        Err(NoSession::Refused(outcome)) => Err(outcome),
+        // Boxed, to keep the future small for a request with a session.
+        Err(NoSession::LogsIn) => Err(Box::pin(start(request, login, cookies)).await),
+    }
+}
+
+/// The part of [`check`] that does not need the provider.
+#[inline]
+pub fn session(
+    request: &ClientRequest<'_>,
+    login: &OidcLogin,
+    cookies: Option<&HeaderValue>,
+) -> Result<Rc<OpenSession>, NoSession> {
+    check_scheme(request).map_err(|refusal| NoSession::Refused(RuleOutcome::Deny(refusal)))?;
     let redirected = request.head().extensions().get::<Redirected>();
     // The backend of another namespace cannot request a page in the name of the user.
     let cookies =
@@ -51,22 +73,19 @@ pub async fn check(
     let session = cookies.and_then(|cookies| cache.open(cookies, &login.client, host));
     let verdict = session.as_ref().map_or(Verdict::Expired, |it| it.session.verdict(login, clock::seconds()));
     let can_log_in = || redirected.is_none() && is_navigation(request);
-    Err(match (verdict, session) {
+    Err(NoSession::Refused(match (verdict, session) {
         (Verdict::Allowed, Some(session)) => return Ok(session),
-        // Boxed, to keep the future small for a request with a session.
-        (Verdict::Expired | Verdict::Outdated, _) if can_log_in() => {
-            Box::pin(start(request, login, cookies)).await
-        }
+        (Verdict::Expired | Verdict::Outdated, _) if can_log_in() => return Err(NoSession::LogsIn),
         (Verdict::Denied | Verdict::Outdated, _) => RuleOutcome::Deny(Refusal::new(
             Reason::LoginDenied,
             format!("access denied for your account; to use another one, open {LOGOUT_PATH}"),
         )),
         _ => RuleOutcome::Challenge(Challenge::default()),
-    })
+    }))
 }
 
 /// Browsers neither store nor send the cookies over plain HTTP.
-pub fn check_scheme(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>> {
+fn check_scheme(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>> {
     if request.visitor().is_https() {
         Ok(())
     } else {

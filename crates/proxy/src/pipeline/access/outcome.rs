@@ -2,6 +2,7 @@
 
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderName, HeaderValue, StatusCode};
+use portcullis_settings::snippets::access_rules::Satisfy;
 use portcullis_telemetry::reasons::Reason;
 
 use crate::exchange::own_cookies::SetCookies;
@@ -15,6 +16,13 @@ pub enum RuleOutcome {
     Challenge(Challenge),
     /// The rule cannot decide. Later rules are not asked.
     Unavailable(Box<Refusal>),
+}
+
+impl RuleOutcome {
+    /// For a rule that passes no field to the backend.
+    pub fn allow() -> Self {
+        Self::Allow(Identity::default())
+    }
 }
 
 /// What the rules found out about the client, as header fields for the backend.
@@ -67,7 +75,7 @@ impl Challenge {
 
 /// The outcomes of the rules of a route so far.
 pub struct Tally {
-    either_suffices: bool,
+    satisfy: Satisfy,
     /// Set once a rule has allowed the client.
     identity: Option<Identity>,
     challenge: Option<Challenge>,
@@ -75,13 +83,16 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn new(either_suffices: bool) -> Self {
-        Self { either_suffices, identity: None, challenge: None, refusal: None }
+    pub fn new(satisfy: Satisfy) -> Self {
+        Self { satisfy, identity: None, challenge: None, refusal: None }
     }
 
     /// Whether further outcomes can change the result.
     pub fn is_open(&self) -> bool {
-        if self.either_suffices { self.identity.is_none() } else { !self.has_objection() }
+        match self.satisfy {
+            Satisfy::Any => self.identity.is_none(),
+            Satisfy::All => !self.has_objection(),
+        }
     }
 
     fn has_objection(&self) -> bool {
@@ -108,7 +119,7 @@ impl Tally {
 
     /// A challenge takes precedence over a denial, because the client can still answer it.
     pub fn conclude(self, grpc: Option<&HeaderValue>) -> Result<Identity, Box<Refusal>> {
-        let is_allowed = self.either_suffices || !self.has_objection();
+        let is_allowed = self.satisfy == Satisfy::Any || !self.has_objection();
         if let Some(identity) = self.identity.filter(|_| is_allowed) {
             return Ok(identity);
         }
@@ -122,8 +133,8 @@ mod tests {
     use super::*;
 
     /// The status for outcomes in this order: `a`llow, `d`eny, `c`hallenge, `u`navailable.
-    fn status(either_suffices: bool, outcomes: &str) -> u16 {
-        let mut tally = Tally::new(either_suffices);
+    fn status(satisfy: Satisfy, outcomes: &str) -> u16 {
+        let mut tally = Tally::new(satisfy);
         for letter in outcomes.chars() {
             let outcome = match letter {
                 'a' => RuleOutcome::Allow(Identity::default()),
@@ -143,7 +154,7 @@ mod tests {
     #[test]
     fn a_later_rule_replaces_a_field() {
         let field = |name, value| (HeaderName::from_static(name), HeaderValue::from_static(value));
-        let mut tally = Tally::new(false);
+        let mut tally = Tally::new(Satisfy::All);
         for fields in [vec![field("a", "1"), field("b", "1")], vec![field("a", "2")]] {
             assert!(tally.add(RuleOutcome::Allow(Identity(fields))).is_ok());
         }
@@ -163,7 +174,11 @@ mod tests {
             ("ua", 500, 500),
             ("cu", 401, 500),
         ] {
-            assert_eq!((status(false, outcomes), status(true, outcomes)), (all, any), "{outcomes}");
+            assert_eq!(
+                (status(Satisfy::All, outcomes), status(Satisfy::Any, outcomes)),
+                (all, any),
+                "{outcomes}"
+            );
         }
     }
 }

@@ -2,38 +2,43 @@
 
 use std::sync::Arc;
 
-use portcullis_base::fields::Fields;
 use portcullis_snapshot::passwords::PasswordAuth;
 use portcullis_telemetry::reasons::Reason;
 
 use super::digest;
-use super::outcome::{Challenge, Identity, RuleOutcome};
-use super::password_checks::{Credentials, PasswordCheck};
+use super::outcome::{Challenge, RuleOutcome};
+use super::password_checks::{self, PasswordCheck};
+use crate::exchange::guards::Credentials;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 
-/// The name that [`check`] verifies.
-pub fn user(headers: &Fields, auth: &PasswordAuth) -> Option<Vec<u8>> {
-    if auth.digest_realm.is_some() { digest::user(headers) } else { Some(Credentials::of(headers)?.name) }
+/// The credentials of the request, which are not verified yet.
+pub fn offered(request: &ClientRequest<'_>, auth: &PasswordAuth) -> Option<Credentials> {
+    match auth.digest_realm {
+        Some(_) => Some(Credentials { name: digest::user(request.headers())?, password: Vec::new().into() }),
+        None => password_checks::basic_credentials(request.headers()),
+    }
 }
 
-pub async fn check(request: &ClientRequest<'_>, auth: &PasswordAuth, namespace: &Arc<str>) -> RuleOutcome {
+/// Returns the credentials if they are valid.
+pub async fn check(
+    request: &ClientRequest<'_>,
+    auth: &PasswordAuth,
+    namespace: &Arc<str>,
+) -> Result<Credentials, RuleOutcome> {
     let challenge = |line| RuleOutcome::Challenge(Challenge { lines: vec![line], ..Challenge::default() });
+    let invalid = || challenge(auth.challenge.clone());
     if let Some(realm) = &auth.digest_realm {
-        return digest::check(request, auth, realm)
-            .map_or_else(challenge, |()| RuleOutcome::Allow(Identity::default()));
+        digest::check(request, auth, realm).map_err(challenge)?;
+        return offered(request, auth).ok_or_else(invalid);
     }
-    let passwords = &request.visitor().connection.pipeline.passwords;
-    let check = match Credentials::of(request.headers()) {
-        Some(credentials) => passwords.check(&auth.users, credentials, namespace).await,
-        None => PasswordCheck::Invalid,
-    };
-    match check {
-        PasswordCheck::Valid => RuleOutcome::Allow(Identity::default()),
-        PasswordCheck::Invalid => challenge(auth.challenge.clone()),
-        PasswordCheck::Busy => RuleOutcome::Unavailable(Refusal::new(
+    let credentials = offered(request, auth).ok_or_else(invalid)?;
+    match request.visitor().connection.pipeline.passwords.check(&auth.users, &credentials, namespace).await {
+        PasswordCheck::Valid => Ok(credentials),
+        PasswordCheck::Invalid => Err(invalid()),
+        PasswordCheck::Busy => Err(RuleOutcome::Unavailable(Refusal::new(
             Reason::PasswordsBusy,
             "too many concurrent password checks, try again later",
-        )),
+        ))),
     }
 }

@@ -17,6 +17,7 @@ use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
 
 use crate::exchange::budgets::shares::Shares;
+use crate::exchange::guards::Credentials;
 use crate::exchange::password_cache::PasswordCache;
 
 /// Maximum number of requests that wait for a slow hash. A namespace gets 64 of them.
@@ -39,25 +40,18 @@ pub enum PasswordCheck {
     Busy,
 }
 
-pub struct Credentials {
-    pub name: Vec<u8>,
-    password: Zeroizing<Vec<u8>>,
-}
-
-impl Credentials {
-    /// Parses the credentials (RFC 7617). Returns `None` if there are several `Authorization` fields.
-    pub fn of(headers: &Fields) -> Option<Self> {
-        let mut fields = headers.get_all(AUTHORIZATION);
-        let field = fields.next().filter(|_| fields.next().is_none())?;
-        let (scheme, encoded) = field.as_bytes().split_at_checked("Basic ".len())?;
-        if !scheme.eq_ignore_ascii_case(b"Basic ") {
-            return None;
-        }
-        let decoded = Zeroizing::new(STANDARD.decode(encoded.trim_ascii()).ok()?);
-        let colon = decoded.iter().position(|byte| *byte == b':')?;
-        let (name, password) = decoded.split_at_checked(colon)?;
-        Some(Self { name: name.to_vec(), password: Zeroizing::new(password.get(1..)?.to_vec()) })
+/// Parses the credentials (RFC 7617). Returns `None` if there are several `Authorization` fields.
+pub fn basic_credentials(headers: &Fields) -> Option<Credentials> {
+    let mut fields = headers.get_all(AUTHORIZATION);
+    let field = fields.next().filter(|_| fields.next().is_none())?;
+    let (scheme, encoded) = field.as_bytes().split_at_checked("Basic ".len())?;
+    if !scheme.eq_ignore_ascii_case(b"Basic ") {
+        return None;
     }
+    let decoded = Zeroizing::new(STANDARD.decode(encoded.trim_ascii()).ok()?);
+    let colon = decoded.iter().position(|byte| *byte == b':')?;
+    let (name, password) = decoded.split_at_checked(colon)?;
+    Some(Credentials { name: name.to_vec(), password: Zeroizing::new(password.get(1..)?.to_vec()) })
 }
 
 impl Passwords {
@@ -73,14 +67,14 @@ impl Passwords {
     pub async fn check(
         &self,
         users: &Users,
-        credentials: Credentials,
+        credentials: &Credentials,
         namespace: &Arc<str>,
     ) -> PasswordCheck {
         let Some((hash, is_sufficient)) = users.find(&credentials.name) else {
             return PasswordCheck::Invalid;
         };
         let is_valid = if hash.is_slow() {
-            self.check_slow_hash(hash, credentials.password, namespace).await
+            self.check_slow_hash(hash, &credentials.password, namespace).await
         } else {
             Some(hash.verify(&credentials.password))
         };
@@ -100,17 +94,17 @@ impl Passwords {
     async fn check_slow_hash(
         &self,
         hash: &Arc<PasswordHash>,
-        password: Zeroizing<Vec<u8>>,
+        password: &Zeroizing<Vec<u8>>,
         namespace: &Arc<str>,
     ) -> Option<bool> {
-        let entry = self.known.entry(hash, &password);
+        let entry = self.known.entry(hash, password);
         if entry.is_some_and(|entry| self.known.contains(&entry)) {
             return Some(true);
         }
         let _waiting = self.waiting.take(namespace, 1, MAX_WAITING)?;
         let _turn = self.turn_of(namespace).acquire_owned().await.ok()?;
         let permit = self.permit.clone().acquire_owned().await.ok()?;
-        let hash = hash.clone();
+        let (hash, password) = (hash.clone(), password.clone());
         // If the client disconnects, the permit is kept until the check has finished.
         let check = spawn_blocking(move || {
             let is_valid = hash.verify(&password);
@@ -143,14 +137,14 @@ mod tests {
     }
 
     fn credentials(pair: &str) -> Credentials {
-        Credentials::of(&headers(&[&format!("Basic {}", STANDARD.encode(pair))])).unwrap()
+        basic_credentials(&headers(&[&format!("Basic {}", STANDARD.encode(pair))])).unwrap()
     }
 
     #[test]
     fn parses_credentials() {
         let read = credentials("ann:se:cret");
         assert_eq!((&*read.name, &**read.password), (&b"ann"[..], &b"se:cret"[..]));
-        assert!(Credentials::of(&headers(&["bAsIc  YTpi"])).is_some());
+        assert!(basic_credentials(&headers(&["bAsIc  YTpi"])).is_some());
         for fields in [
             &[][..],
             &["Basic"],
@@ -160,7 +154,7 @@ mod tests {
             &["Bearer YTpi"],
             &["Basic YTpi", "Basic YTpi"],
         ] {
-            assert!(Credentials::of(&headers(fields)).is_none(), "{fields:?}");
+            assert!(basic_credentials(&headers(fields)).is_none(), "{fields:?}");
         }
     }
 
@@ -179,14 +173,14 @@ mod tests {
                     ("ben:secret", PasswordCheck::Invalid),
                 ] {
                     assert_eq!(
-                        passwords.check(&users, credentials(pair), &tenant).await,
+                        passwords.check(&users, &credentials(pair), &tenant).await,
                         check,
                         "{pair} {file}"
                     );
                 }
             }
             assert_eq!(
-                passwords.check(&Users::default(), credentials("ann:secret"), &tenant).await,
+                passwords.check(&Users::default(), &credentials("ann:secret"), &tenant).await,
                 PasswordCheck::Invalid
             );
         }
@@ -199,14 +193,14 @@ mod tests {
         let known = Arc::<PasswordCache>::default();
         assert!(known.save_state().is_empty());
         let before = Passwords::new(known.clone());
-        assert_eq!(before.check(&users, credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
-        assert_eq!(before.check(&users, credentials("ann:wrong"), &tenant).await, PasswordCheck::Invalid);
+        assert_eq!(before.check(&users, &credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
+        assert_eq!(before.check(&users, &credentials("ann:wrong"), &tenant).await, PasswordCheck::Invalid);
 
         let after = Passwords::new(Arc::new(PasswordCache::restore_state(&known.save_state())));
         let _turn = after.permit.clone().acquire_owned().await.unwrap();
         let all: Vec<_> = (0..MAX_WAITING).map(|_| after.waiting.take(&tenant, 1, MAX_WAITING)).collect();
-        assert_eq!(after.check(&users, credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
-        assert_eq!(after.check(&users, credentials("ann:wrong"), &tenant).await, PasswordCheck::Busy);
+        assert_eq!(after.check(&users, &credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
+        assert_eq!(after.check(&users, &credentials("ann:wrong"), &tenant).await, PasswordCheck::Busy);
         drop(all);
         for damaged in ["", "!", "YQ=="] {
             assert!(PasswordCache::restore_state(damaged).save_state().is_empty(), "{damaged}");
@@ -218,20 +212,21 @@ mod tests {
         let tenant = "default".into();
         let passwords = Passwords::new(Arc::default());
         let users = Users::of_file(SLOW.as_bytes());
-        assert_eq!(passwords.check(&users, credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
+        assert_eq!(passwords.check(&users, &credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
         let permit = passwords.permit.clone().acquire_owned().await.unwrap();
+        let wrong = credentials("ann:x");
         let mut waiting: Vec<_> =
-            (0..64).map(|_| Box::pin(passwords.check(&users, credentials("ann:x"), &tenant))).collect();
+            (0..64).map(|_| Box::pin(passwords.check(&users, &wrong, &tenant))).collect();
         for check in &mut waiting {
             let pending = poll_fn(|cx| Poll::Ready(check.as_mut().poll(cx).is_pending())).await;
             assert!(pending);
         }
-        assert_eq!(passwords.check(&users, credentials("ann:x"), &tenant).await, PasswordCheck::Busy);
+        assert_eq!(passwords.check(&users, &credentials("ann:x"), &tenant).await, PasswordCheck::Busy);
         // Cached passwords do not wait.
-        assert_eq!(passwords.check(&users, credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
+        assert_eq!(passwords.check(&users, &credentials("ann:secret"), &tenant).await, PasswordCheck::Valid);
         // Another namespace waits for one of them.
         let other = "other".into();
-        let mut of_other = Box::pin(passwords.check(&users, credentials("ann:x"), &other));
+        let mut of_other = Box::pin(passwords.check(&users, &wrong, &other));
         assert!(poll_fn(|cx| Poll::Ready(of_other.as_mut().poll(cx).is_pending())).await);
         drop(permit);
         assert_eq!(waiting.remove(0).await, PasswordCheck::Invalid);

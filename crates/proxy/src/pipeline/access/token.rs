@@ -29,10 +29,9 @@ pub async fn check(
     grpc: Option<&HeaderValue>,
     claims: &mut Option<Rc<Claims>>,
 ) -> RuleOutcome {
-    let token = match find(request.headers(), &auth.source) {
-        Ok(Some(token)) => token,
-        Ok(None) => return RuleOutcome::Challenge(missing()),
-        Err(error) => return RuleOutcome::Challenge(invalid(&error)),
+    let token = match offered(request, auth) {
+        Ok(token) => token,
+        Err(challenge) => return RuleOutcome::Challenge(challenge),
     };
     let pipeline = &request.visitor().connection.pipeline;
     match pipeline.tokens.of_routes.get(auth, token, clock::now()) {
@@ -40,6 +39,12 @@ pub async fn check(
         // Boxed, to keep the future of the common case small.
         None => Box::pin(verify(pipeline, auth, token, grpc, claims)).await,
     }
+}
+
+/// The token of the request, which is not verified yet.
+#[inline]
+pub fn offered<'a>(request: &'a ClientRequest<'_>, auth: &'a TokenAuth) -> Result<&'a [u8], Challenge> {
+    find(request.headers(), &auth.source).map_err(|error| invalid(&error))?.ok_or_else(missing)
 }
 
 fn allow(token: RouteToken, claims: &mut Option<Rc<Claims>>) -> RuleOutcome {
@@ -107,11 +112,6 @@ pub(super) fn invalid(fault: &impl ToString) -> Challenge {
         fault: Some(fault.to_string()),
         ..Challenge::default()
     }
-}
-
-/// Whether [`check`] would find something to verify.
-pub fn has_token(headers: &Fields, source: &TokenSource) -> bool {
-    find(headers, source) != Ok(None)
 }
 
 /// Whether the query has the parameter of RFC 6750, section 2.3.

@@ -12,6 +12,7 @@ use crate::exchange::headers::X_FORWARDED_PREFIX;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::receive::target::set_target;
 use crate::pipeline::refusal::Refusal;
+use crate::pipeline::route::readings;
 use crate::pipeline::scripted::{self, Scripted};
 
 /// The parts of a request that snippets and the route replace.
@@ -38,10 +39,28 @@ pub fn plan(
     {
         scripted.get_or_insert_default().assigned.target = Some(target.to_string());
     }
-    if let Some(target) = scripted.as_mut().and_then(|scripted| scripted.passed_target.take()) {
-        rewritten.target = Some(target);
+    let mut written = None;
+    if let Some(passed) = scripted.as_mut().and_then(|scripted| scripted.passed_target.take()) {
+        (rewritten.target, written) = Some(passed).unzip();
+    }
+    if let Some(target) = &rewritten.target {
+        let written = || written.or_else(|| written_path(route, scripted.as_deref()));
+        let worker = &request.visitor().connection.pipeline.worker;
+        worker.with_snapshot(|snapshot| {
+            readings::check_rewritten(request, snapshot, route, target.path(), written)
+        })?;
     }
     Ok(Some(Box::new(rewritten)))
+}
+
+/// The path that the route or a snippet writes, without the parts from the request. `None` if only the query changes.
+fn written_path(route: &Route, scripted: Option<&Scripted>) -> Option<String> {
+    let is_final = scripted.is_some_and(|scripted| scripted.is_final);
+    let of_route = route.rewrite.as_ref().and_then(|rewrite| match (&rewrite.path, &rewrite.target) {
+        (Some(change), _) => Some(change.apply("")),
+        (None, target) => target.as_ref().filter(|_| !is_final).map(|target| target.written()),
+    });
+    of_route.or_else(|| scripted?.course.written.clone())
 }
 
 impl Rewritten {

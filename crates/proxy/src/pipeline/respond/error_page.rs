@@ -10,8 +10,9 @@ use http::header::{
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use portcullis_base::fields::Value;
 use portcullis_base::message::{Request, Response};
+use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::error_pages::ErrorPages;
-use portcullis_snapshot::hosts::{BackendProtocol, Route, RoutePolicy};
+use portcullis_snapshot::hosts::{BackendProtocol, Host, Route, RoutePolicy};
 
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{X_FORWARDED_CLIENT_CERT, X_FORWARDED_HOST, X_REQUEST_ID};
@@ -44,6 +45,10 @@ const OF_ORIGINAL: [HeaderName; 10] = [
 pub struct ErrorPage {
     pages: Arc<ErrorPages>,
     route: Arc<Route>,
+    /// The request has passed the guards of the route and its host.
+    is_admitted: bool,
+    /// Those for the name of the request that have guards.
+    hosts: Vec<Arc<Host>>,
     method: Method,
     /// Of the client.
     target: HeaderValue,
@@ -56,6 +61,7 @@ impl ErrorPage {
         request: &ClientRequest<'_>,
         route: &Arc<Route>,
         scripted: Option<&Scripted>,
+        is_admitted: bool,
     ) -> Option<Box<Self>> {
         let pages = route.policy.error_pages.clone()?;
         // With a page from its own Service, a guest would serve the clients that the host denies.
@@ -72,7 +78,13 @@ impl ErrorPage {
             &request.visitor().settings.settings,
         ));
         let target = HeaderValue::from_str(request.values().target).unwrap_or(HeaderValue::from_static("/"));
-        Some(Box::new(Self { pages, route: route.clone(), method: request.method().clone(), target, fields }))
+        let connection = request.visitor().connection;
+        let hosts = connection.pipeline.worker.with_snapshot(|snapshot| {
+            let hosts = snapshot.hosts_for(connection.site, request.host());
+            hosts.filter(|host| host.guard_index.has_guards).cloned().collect()
+        });
+        let (route, method) = (route.clone(), request.method().clone());
+        Some(Box::new(Self { pages, route, is_admitted, hosts, method, target, fields }))
     }
 
     /// Whether responses with this status are replaced.
@@ -91,7 +103,7 @@ impl ErrorPage {
     ) -> Option<Response<ResponseBody<RequestBody>>> {
         let key = self.pages.default_backend.clone()?;
         // The gateway rejected the request, so its backend must not get it as a request for a page either.
-        if !is_from_backend && self.route.backends().iter().any(|own| own.service == key.service) {
+        if !is_from_backend && self.route.is_in_front_of(&key.service) || self.is_protected(&key.service) {
             return None;
         }
         let cluster =
@@ -120,6 +132,27 @@ impl ErrorPage {
         }
         record.guard = Some(guard);
         Some(page)
+    }
+
+    /// Whether a guard that the request has not passed protects `service`. An application that does not know `X-Code`
+    /// would respond with its start page.
+    fn is_protected(&self, service: &ObjectName) -> bool {
+        let has_unpassed = |host: &Host, route: &Route| {
+            let is_passed = |guard| self.is_admitted && self.route.has_guard(guard);
+            route.guards().any(|guard| guard.protects_backend() && !is_passed(guard))
+                || !self.is_admitted && host.guards().next().is_some()
+        };
+        self.hosts.iter().any(|host| {
+            let is_start_page = |root: &&Arc<Route>| root.rewrite.is_none() && root.conditional.is_none();
+            let root =
+                host.routes.find("/").filter(is_start_page).filter(|root| root.is_in_front_of(service));
+            if let Some(root) = root {
+                return has_unpassed(host, root);
+            }
+            let routes = host.routes.iter().flat_map(Route::with_alternatives);
+            let of_host = routes.filter(|route| route.is_in_front_of(service));
+            of_host.chain(self.pages.is_own_backend.then_some(&self.route)).any(|it| has_unpassed(host, it))
+        })
     }
 
     /// Sets the fields of ingress-nginx about the error.

@@ -10,8 +10,9 @@ use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_snapshot::oidc::{CALLBACK_PATH, LOGOUT_PATH};
 
 use super::{matching, misdirected};
+use crate::pipeline::access::listener::{self, DueFilters};
 use crate::pipeline::access::oidc::{callback, logout};
-use crate::pipeline::access::{certificate, closed, listener};
+use crate::pipeline::access::{certificate, closed};
 use crate::pipeline::context::{LoginRole, RequestContext};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
@@ -19,15 +20,16 @@ use crate::pipeline::refusal::Refusal;
 /// Work units for each route of a host that is searched for logins.
 const ROUTE_COST: usize = 20;
 
+/// Returns the filters that must precede a response.
 #[inline(never)]
 pub fn intercept(
     request: &mut ClientRequest<'_>,
     snapshot: &Snapshot,
     context: &mut RequestContext<'_>,
-) -> Result<(), Box<Refusal>> {
+) -> Result<Option<Box<DueFilters>>, Box<Refusal>> {
     // The server behind a waypoint can be a gateway with a login of its own.
     if context.connection.tunnel.is_some() {
-        return Ok(());
+        return Ok(None);
     }
     context.login_role = LoginRole::Guards;
     // The stage runs again after the filters of a listener.
@@ -36,18 +38,18 @@ pub fn intercept(
             request.take_own_cookies().or_else(|| context.accel.as_mut()?.own_cookies.take());
     }
     if matches!(request.path(), CALLBACK_PATH | LOGOUT_PATH) && context.connection.subrequest.is_none() {
-        answer(request, snapshot, context)?;
+        return answer(request, snapshot, context);
     }
-    Ok(())
+    Ok(None)
 }
 
-/// Returns `Ok` if the request is not for a login.
+/// Returns `None` if the request is not for a login.
 #[cold]
 fn answer(
     request: &mut ClientRequest<'_>,
     snapshot: &Snapshot,
     context: &mut RequestContext<'_>,
-) -> Result<(), Box<Refusal>> {
+) -> Result<Option<Box<DueFilters>>, Box<Refusal>> {
     let (view, route) = matching::find(request, snapshot);
     let hosts = match view.listener {
         Some(listener) => listener.serving(request.host()).collect(),
@@ -62,17 +64,19 @@ fn answer(
         })
     };
     let is_meant = |route: &Arc<Route>| {
-        route.policy.oidc.as_ref().is_some_and(|login| match request.path() {
+        route.policy.authentication.oidc().is_some_and(|login| match request.path() {
             CALLBACK_PATH => callback::is_for(request.uri().query().unwrap_or_default(), &login.client),
             _ => logout::is_for(context.own_cookies.as_ref(), &login.client),
         })
     };
     if !routes.iter().any(|login| holds_path(login) || is_meant(login)) {
-        return Ok(());
+        return Ok(None);
     }
     closed::check_blocklists(request)?;
     misdirected::check(&view)?;
-    listener::check(&view, context)?;
+    if let Some(due) = listener::check(&view, context)? {
+        return Ok(Some(due));
+    }
     certificate::check(&view)?;
     context.login_role = LoginRole::Responds;
     let query = request.take_query();
@@ -93,8 +97,9 @@ fn routes_with_login(hosts: Vec<&Arc<Host>>) -> Vec<Arc<Route>> {
     let all = hosts.into_iter().flat_map(|host| host.routes.iter().chain(&host.unmatched));
     let all = all.flat_map(Route::with_alternatives).take_while(|_| work::spend(ROUTE_COST));
     let mut seen = HashSet::default();
-    let is_new =
-        |route: &&Arc<Route>| route.policy.oidc.as_ref().is_some_and(|it| seen.insert(Arc::as_ptr(it)));
+    let is_new = |route: &&Arc<Route>| {
+        route.policy.authentication.oidc().is_some_and(|it| seen.insert(Arc::as_ptr(it)))
+    };
     let mut routes: Vec<_> = all.filter(is_new).cloned().collect();
     routes.sort_by(|a, b| a.age_order().cmp(&b.age_order()));
     routes

@@ -1,78 +1,64 @@
 //! The rules for the host of a request, and the one that matches it.
 
-use std::mem::discriminant;
 use std::sync::Arc;
 
-use memchr::memchr;
-use portcullis_settings::snippets::variables::decoded_path;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::{Listener, ListenerMode, SiteKey};
 use portcullis_snapshot::hosts::{Host, Route};
-use portcullis_snapshot::paths::canonical_path;
-use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::{ServedIdentity, TlsPort};
 
 use super::view::RouteView;
 use crate::pipeline::receive::request::ClientRequest;
-use crate::pipeline::refusal::Refusal;
+use crate::pipeline::scripted::Scripted;
 
 #[inline]
 pub fn find<'a>(
     request: &'a ClientRequest<'a>,
     snapshot: &'a Snapshot,
 ) -> (RouteView<'a>, Option<&'a Arc<Route>>) {
-    let (connection, host, path) = (request.visitor().connection, request.host(), request.path());
-    let view = |rules, listener| RouteView { request, snapshot, rules, listener };
-    if let Some(subrequest) = &connection.subrequest {
-        return (view(Some(&subrequest.rules), subrequest.listener.as_ref()), Some(&subrequest.route));
-    }
-    if !snapshot.gateways.0.is_empty() {
-        if let Some(listener) = snapshot.listener(connection.site, host) {
-            let found = listener.find(host, path, request.head());
-            return (
-                view(found.map(|found| found.host), Some(listener)),
-                found.and_then(|found| found.route),
-            );
+    match &request.visitor().connection.subrequest {
+        Some(subrequest) => {
+            let (rules, listener) = (Some(&subrequest.rules), subrequest.listener.as_ref());
+            let has_variants = !subrequest.rules.guard_index.with_variants.is_empty();
+            (RouteView { request, snapshot, rules, listener, has_variants }, Some(&subrequest.route))
         }
-        if matches!(connection.site, SiteKey::Own(_)) {
-            return (view(None, None), None);
+        None => find_path(request, snapshot, request.path()),
+    }
+}
+
+/// The rule for a visitor who sends `request` with the canonical `path`.
+#[inline(always)]
+pub fn find_path<'a>(
+    request: &'a ClientRequest<'a>,
+    snapshot: &'a Snapshot,
+    path: &str,
+) -> (RouteView<'a>, Option<&'a Arc<Route>>) {
+    let (site, host) = (request.visitor().connection.site, request.host());
+    let view = |rules, listener, has_variants| RouteView { request, snapshot, rules, listener, has_variants };
+    if !snapshot.gateways.0.is_empty() {
+        if let Some(listener) = snapshot.listener(site, host) {
+            return match listener.find(host, path, request.head()) {
+                Some(found) => (view(Some(found.host), Some(listener), found.has_variants), found.route),
+                None => (view(None, Some(listener), false), None),
+            };
+        }
+        if matches!(site, SiteKey::Own(_)) {
+            return (view(None, None, false), None);
         }
     }
     let rules = host.map_or(snapshot.hosts.any.as_ref(), |host| snapshot.hosts.find(host));
-    (view(rules, None), rules.and_then(|host| host.routes.find(path)))
+    let has_variants = rules.is_some_and(|host| !host.guard_index.with_variants.is_empty());
+    (view(rules, None, has_variants), rules.and_then(|host| host.routes.find(path)))
 }
 
-/// Rejects a path in which an escape hides a route with access rules, as `/admin%2Fusers` hides `/admin`: many
-/// backends decode before they route.
-#[inline]
-pub fn check_escapes(view: &RouteView<'_>, route: Option<&Arc<Route>>) -> Result<(), Box<Refusal>> {
-    let (request, path) = (view.request, view.request.path());
-    if memchr(b'%', path.as_bytes()).is_none() {
-        return Ok(());
-    }
-    let decoded = decoded_path(path);
-    let decoded = canonical_path(&decoded).unwrap_or_default();
-    let hidden = match view.listener {
-        Some(listener) => {
-            listener.find(request.host(), &decoded, request.head()).and_then(|found| found.route)
-        }
-        None => view.rules.and_then(|host| host.routes.find(&decoded)),
-    };
-    let is_alike = |hidden: &Route| {
-        route.is_some_and(|route| {
-            route.policy == hidden.policy && discriminant(&route.action) == discriminant(&hidden.action)
-        })
-    };
-    match hidden {
-        Some(hidden) if hidden.restricts_access() && !is_alike(hidden) => {
-            Err(Refusal::new(Reason::AmbiguousPath, "an escape such as %2F hides a path with access rules"))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// The route for a path that a snippet wrote. A subrequest stays in the namespace that received it.
-pub fn rewritten<'a>(view: &RouteView<'_>, host: &'a Host, path: &str) -> Option<&'a Arc<Route>> {
+/// Selects the route for the path that a snippet wrote. A subrequest stays in the namespace that received it.
+pub fn rewritten<'a>(
+    view: &RouteView<'_>,
+    host: &'a Host,
+    scripted: &mut Scripted,
+) -> Option<&'a Arc<Route>> {
+    scripted.selected_by = Some(scripted.with_query(view.request, scripted.path(view.request)));
+    let path = scripted.path(view.request);
     let Some(subrequest) = &view.connection().subrequest else {
         return host.route_for(path, view.request.head());
     };

@@ -7,7 +7,7 @@ mod statements;
 use std::sync::Arc;
 
 use http::StatusCode;
-use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route};
+use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_telemetry::reasons::Reason;
 
 use self::statements::Step;
@@ -15,7 +15,6 @@ use super::guests;
 use super::matching::{self, is_for_ingresses};
 use super::view::RouteView;
 use crate::pipeline::access::closed;
-use crate::pipeline::context::RequestContext;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::scripted::Scripted;
 use crate::pipeline::weighted;
@@ -36,15 +35,15 @@ pub fn at_host<'a>(
     let Some((host, snippet)) = host.and_then(|host| Some((host, host.snippet.as_ref()?))) else {
         return (route, None);
     };
-    if route.is_some_and(|route| route.policy.redirect == HttpsRedirect::Exempt) {
+    if route.is_some_and(|route| route.policy.is_challenge) {
         return (route, None);
     }
-    let owner = host.owner.as_ref().map(|owner| owner.namespace.clone());
-    let scripted =
-        scripted.insert(Box::new(Scripted { host: Some(snippet.clone()), owner, ..Scripted::default() }));
+    let scripted = scripted.get_or_insert_default();
+    scripted.host = Some(snippet.clone());
+    scripted.owner = host.owner.as_ref().map(|owner| owner.namespace.clone());
     let outcome = statements::run(view.request, None, snippet, &snippet.statements, scripted);
-    if let Some(path) = scripted.path.as_ref().filter(|_| scripted.course.is_rewritten) {
-        route = matching::rewritten(view, host, path);
+    if scripted.path.is_some() && scripted.course.is_rewritten {
+        route = matching::rewritten(view, host, scripted);
     }
     // `break` only ends the statements of the server.
     scripted.is_final = false;
@@ -70,7 +69,7 @@ fn in_locations_of_host<'a>(
         }
         let Some(location) = host.location_for(scripted.path(view.request), *route) else { return Ok(()) };
         if locations::enter(view.request, None, location, scripted)? == Step::Moves {
-            *route = matching::rewritten(view, host, scripted.path(view.request));
+            *route = matching::rewritten(view, host, scripted);
             continue;
         }
         let rules = &scripted.innermost_rules().unwrap_or(snippet).access;
@@ -90,14 +89,19 @@ fn in_locations_of_host<'a>(
 }
 
 /// Runs the snippet of `route`, and those of the routes that it sends the request to. Returns the last one.
+/// `recorded` follows the request, for the case that a snippet responds.
 #[inline]
 pub fn at_route(
     view: &RouteView<'_>,
     host: &Host,
     route: &Arc<Route>,
-    context: &mut RequestContext<'_>,
+    scripted: &mut Option<Box<Scripted>>,
+    recorded: &mut Option<Arc<Route>>,
 ) -> Result<Arc<Route>, Box<Refusal>> {
-    if route.policy.snippet.is_none() { Ok(route.clone()) } else { in_routes(view, host, route, context) }
+    if route.policy.snippet.is_none() {
+        return Ok(route.clone());
+    }
+    in_routes(view, host, route, scripted.get_or_insert_default(), recorded)
 }
 
 #[inline(never)]
@@ -105,14 +109,14 @@ fn in_routes<'a>(
     view: &RouteView<'_>,
     host: &'a Host,
     mut route: &'a Arc<Route>,
-    context: &mut RequestContext<'_>,
+    scripted: &mut Scripted,
+    recorded: &mut Option<Arc<Route>>,
 ) -> Result<Arc<Route>, Box<Refusal>> {
     let request = view.request;
-    let of_host = context.scripted.get_or_insert_default().checkpoint();
+    let of_host = scripted.checkpoint();
     for _ in 0..MAX_REWRITES {
         let Some(snippet) = &route.policy.snippet else { return Ok(route.clone()) };
-        closed::check_settings(context.settings, route)?;
-        let scripted = context.scripted.get_or_insert_default();
+        closed::check_settings(request.visitor().settings, route)?;
         // The statements could respond before the stage `access`.
         if scripted.is_barred {
             return Err(Refusal::address_denied());
@@ -124,10 +128,10 @@ fn in_routes<'a>(
         if locations::run_route(request, route, snippet, scripted)? == Step::Stays {
             let is_of_host = host.location_route.as_ref().is_some_and(|it| Arc::ptr_eq(it, route));
             let route = forwarding::route_for(request, route, is_of_host, scripted)?;
-            return Ok(context.record.route.insert(route).clone());
+            return Ok(recorded.insert(route).clone());
         }
         scripted.leave_route();
-        let mut next = matching::rewritten(view, host, scripted.path(request));
+        let mut next = matching::rewritten(view, host, scripted);
         let leaves_namespace = match host.location_for(scripted.path(request), next) {
             Some(_) => host.is_guest(route),
             None => next
@@ -139,6 +143,9 @@ fn in_routes<'a>(
                 return Err(Refusal::no_route());
             }
             scripted.leave_namespace(of_host.clone());
+            if host.is_guest(route) {
+                scripted.handed_over.clone_from(&scripted.selected_by);
+            }
         }
         in_locations_of_host(view, host, &mut next, scripted).inspect_err(|_| {
             (scripted.is_answered_by_host, scripted.is_barred) = (true, host.binds(route))
@@ -150,7 +157,7 @@ fn in_routes<'a>(
         };
         route = weighted::choose_early(next, view.request.headers(), &view.snapshot.clusters);
         guests::enter(view, host, route, scripted);
-        context.record.route = Some(route.clone());
+        *recorded = Some(route.clone());
     }
     Err(rewrite_loop())
 }

@@ -2,6 +2,7 @@
 
 use super::{Reader, units};
 use crate::snippets::Context;
+use crate::snippets::access_rules::Satisfy;
 use crate::snippets::proxying::{BALANCER, PassedTarget, ProxyPass, ServicePort};
 use crate::snippets::request_text::replace_variables;
 
@@ -51,9 +52,8 @@ impl Reader<'_> {
             ("auth_basic", ["off"]) => proxy.skips_password = is_location,
             ("auth_request", ["off"]) => proxy.skips_login = is_location,
             ("internal", []) if is_location => self.snippet.is_internal = true,
-            ("satisfy", [mode @ ("any" | "all")]) if is_location => {
-                proxy.either_suffices = Some(*mode == "any")
-            }
+            ("satisfy", ["all"]) if is_location => proxy.satisfy = Some(Satisfy::All),
+            ("satisfy", ["any"]) if is_location => proxy.satisfy = Some(Satisfy::Any),
             _ => return None,
         }
         Some(())

@@ -27,12 +27,12 @@ impl Redirects {
             (None, None) => return None,
         };
         let location = if self.relative { location.clone() } else { location.clone().absolute() };
-        Some(Arc::new(Redirect { status, location }))
+        Some(Arc::new(Redirect { status, location, is_guard: true }))
     }
 
     /// Returns the redirect for `/`.
     pub fn of_root(&self) -> Option<Arc<Redirect>> {
         let location = self.app_root.clone()?.absolute();
-        Some(Arc::new(Redirect { status: StatusCode::FOUND, location }))
+        Some(Arc::new(Redirect { status: StatusCode::FOUND, location, is_guard: false }))
     }
 }

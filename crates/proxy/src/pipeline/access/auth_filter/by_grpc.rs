@@ -39,6 +39,7 @@ const FRAME_HEAD: usize = 5;
 /// Returns the call, and the header of the request that it describes.
 pub(super) fn request(
     request: &ClientRequest<'_>,
+    target: &str,
     service: &AuthService<RoutePolicy>,
     OutgoingFields { mut headers, about_client }: OutgoingFields,
     body: ForwardedBody,
@@ -46,7 +47,7 @@ pub(super) fn request(
     about_client.insert_into(&mut headers);
     // Envoy sets it for a body that it has cut. The gateway cuts none.
     headers.remove(HeaderName::from_static("x-envoy-auth-partial-body"));
-    let mut check = describe(request, &headers, &service.filter.request_fields);
+    let mut check = describe(request, target, &headers, &service.filter.request_fields);
     let body = body.encoded(|bytes| {
         let http = &mut check.attributes.request.http;
         let field = if str::from_utf8(&bytes).is_ok() { &mut http.body } else { &mut http.raw_body };
@@ -65,7 +66,12 @@ pub(super) fn request(
 }
 
 /// Without `allowed`, the Service gets all fields.
-fn describe(request: &ClientRequest<'_>, headers: &Fields, allowed: &[HeaderName]) -> CheckRequest {
+fn describe(
+    request: &ClientRequest<'_>,
+    target: &str,
+    headers: &Fields,
+    allowed: &[HeaderName],
+) -> CheckRequest {
     let (visitor, now) = (request.visitor(), clock::since_epoch());
     let (connection, client) = (visitor.connection, visitor.address.client);
     let text = |name: &HeaderName| {
@@ -76,7 +82,7 @@ fn describe(request: &ClientRequest<'_>, headers: &Fields, allowed: &[HeaderName
         id: text(&X_REQUEST_ID),
         method: request.method().as_str().into(),
         headers: BTreeMap::new(),
-        path: request.canonical_target(),
+        path: target.into(),
         // Canonical, so that no spelling of the name and no port evades a policy for it.
         host: request.host().unwrap_or_default().into(),
         scheme: if visitor.is_https() { "https" } else { "http" }.into(),

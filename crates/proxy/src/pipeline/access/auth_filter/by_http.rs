@@ -44,21 +44,21 @@ const FOR_CLIENT: [HeaderName; 11] = [
 /// Time for the body of a denial, after its head.
 const PAGE_TIME: Duration = Duration::from_secs(5);
 
-/// The path is the canonical one, by which the request was routed. It cannot leave `prefix`.
+/// The path of `target` is canonical, so it cannot leave `prefix`.
 pub fn request(
     request: &ClientRequest<'_>,
     prefix: &str,
+    target: &str,
     allowed: &[HeaderName],
     mut fields: OutgoingFields,
     body: ForwardedBody,
 ) -> Result<Outgoing, Failure> {
-    let target = request.canonical_target();
     fields
         .headers
         .remove_if(|name| name == CONTENT_LENGTH || !(ALWAYS_SENT.contains(name) || allowed.contains(name)));
     // A login service returns the browser to this URL.
     let mut writer = fields.writer();
-    for (name, value) in [("x-forwarded-method", request.method().as_str()), ("x-forwarded-uri", &target)] {
+    for (name, value) in [("x-forwarded-method", request.method().as_str()), ("x-forwarded-uri", target)] {
         writer.set(&HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).ok());
     }
     let target = Uri::builder().path_and_query(format!("{prefix}{target}")).build();

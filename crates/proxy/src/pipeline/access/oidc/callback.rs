@@ -67,7 +67,7 @@ impl Callback {
         let (host, origin) = (request.host().unwrap_or_default(), request.origin_url());
         let state = form::parameter(query, "state").unwrap_or_default();
         let id = state.split('.').next().unwrap_or_default();
-        let sharing = routes.iter().filter_map(|route| Some((route, route.policy.oidc.as_ref()?)));
+        let sharing = routes.iter().filter_map(|route| Some((route, route.policy.authentication.oidc()?)));
         let mut sharing = sharing.filter(|(_, login)| *login.client.id == *id).peekable();
         let unknown = || invalid("this host has not started the login");
         let (route, login) = *sharing.peek().ok_or_else(unknown)?;

@@ -35,7 +35,7 @@ pub fn answer(
         };
         Refusal::ready(responses::with_cookies(response, deletion), Reason::Logout)
     };
-    let mut logins = routes.iter().filter_map(|route| route.policy.oidc.as_ref());
+    let mut logins = routes.iter().filter_map(|route| route.policy.authentication.oidc());
     let in_use = logins.clone().find(|login| is_for(cookies, &login.client));
     // The session at the provider can outlast the cookie.
     let Some(login) = in_use.or_else(|| logins.next()).cloned() else { return respond(None) };

@@ -88,13 +88,17 @@ fn enter_locations(
     policy.connect_timeout = options.connect_timeout.unwrap_or(policy.connect_timeout);
     policy.read_timeout = options.read_timeout.unwrap_or(policy.read_timeout);
     policy.send_timeout = options.send_timeout.unwrap_or(policy.send_timeout);
-    policy.either_suffices = options.either_suffices.unwrap_or(policy.either_suffices);
+    policy.satisfy = options.satisfy.unwrap_or(policy.satisfy);
 
     // A client must not send the fields of an identity where none is checked.
     let vouched = fields::vouched(policy, iter::empty(), settings).into_iter();
     let mut implied: Vec<_> = vouched.map(|name| (name, RequestText::literal(""))).collect();
-    policy.auth.take_if(|_| options.skips_password);
-    policy.external_auth.take_if(|_| options.skips_login);
+    if options.skips_password {
+        policy.authentication.remove_password();
+    }
+    if options.skips_login {
+        policy.authentication.remove_service();
+    }
     let authority = scripted.pass().and_then(|pass| pass.server.as_ref()).map(|(_, authority)| authority);
     let host = authority.filter(|_| options.sets_host != Some(true));
     implied.extend(host.map(|authority| (HOST, RequestText::literal(authority))));
@@ -119,25 +123,26 @@ fn enter_locations(
     Ok(())
 }
 
-/// `None` if the backend gets the current target.
+/// Also without the parts from the request. `None` if the backend gets the current target.
 fn target(
     request: &ClientRequest<'_>,
     route: &Route,
     pass: &ProxyPass,
     scripted: &Scripted,
-) -> Result<Option<Uri>, Box<Refusal>> {
-    let target = match &pass.target {
+) -> Result<Option<(Uri, String)>, Box<Refusal>> {
+    let (target, written) = match &pass.target {
         PassedTarget::Unchanged => return Ok(None),
         // After `rewrite … break`.
         PassedTarget::Prefix { .. } if scripted.is_final => return Ok(None),
         PassedTarget::Prefix { from, to } => {
             let (path, decoded) = (scripted.path(request), decoded_path(scripted.path(request)));
             let rest = path.strip_prefix(&**from).or_else(|| decoded.strip_prefix(&**from));
-            scripted.with_query(request, &format!("{to}{}", rest.unwrap_or_default()))
+            (scripted.with_query(request, &format!("{to}{}", rest.unwrap_or_default())), to.to_string())
         }
-        PassedTarget::Whole(text) => {
-            text.fill_for_url(&scripted::values(Some(scripted), request, Some(route)), true)
-        }
+        PassedTarget::Whole(text) => (
+            text.fill_for_url(&scripted::values(Some(scripted), request, Some(route)), true),
+            text.without_variables(),
+        ),
     };
     if target.is_empty() {
         return Ok(None);
@@ -145,5 +150,7 @@ fn target(
     let target = if target.starts_with('?') { format!("/{target}") } else { target };
     let query = target.find('?').and_then(|at| target.get(at..)).unwrap_or_default();
     let target = Uri::try_from(statements::canonical(&target)? + query);
-    target.map(Some).map_err(|_| Refusal::bad_request("the rewritten path is malformed"))
+    target
+        .map(|target| Some((target, written)))
+        .map_err(|_| Refusal::bad_request("the rewritten path is malformed"))
 }

@@ -35,8 +35,10 @@ pub fn run(
     let before = scripted.assigned.target.clone();
     scripted.course.is_rewritten = false;
     let inherited = scripted::inherited(Some(scripted), request, route);
+    let values = scripted::values(None, request, route);
+    let target = scripted.handed_over.as_deref().unwrap_or(values.target);
     let mut run = Run {
-        request: RequestValues { inherited, ..scripted::values(None, request, route) }.in_rewrite_phase(),
+        request: RequestValues { inherited, target, ..values }.in_rewrite_phase(),
         path: scripted.path.as_deref().unwrap_or(request.path()),
         assigned: &mut scripted.assigned,
         fields: &mut scripted.fields,

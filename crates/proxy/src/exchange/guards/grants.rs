@@ -1,0 +1,85 @@
+//! The credentials that have admitted the open exchanges.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use portcullis_snapshot::api_keys::KeyId;
+use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::hosts::Route;
+use zeroize::Zeroizing;
+
+use super::{ExchangeGuard, ExchangeRegistry};
+
+pub struct Credentials {
+    pub name: Vec<u8>,
+    /// Empty for digest authentication.
+    pub password: Zeroizing<Vec<u8>>,
+}
+
+pub struct Grant {
+    pub site: SiteKey,
+    pub host: Option<Box<str>>,
+    /// Canonical. It has selected the route.
+    pub path: String,
+    pub route: Arc<Route>,
+    pub api_key: Option<KeyId>,
+    pub user: Option<Credentials>,
+}
+
+/// The grant of one exchange.
+pub struct OpenGrant {
+    key: usize,
+    pub grant: Rc<Grant>,
+}
+
+/// Progress of checking the grants against snapshots.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Checked {
+    #[default]
+    NoGrants,
+    /// A new grant may come from a snapshot that was replaced while its request waited.
+    NotAll,
+    AllAt(u64),
+}
+
+impl ExchangeRegistry {
+    pub fn has_unchecked_grants(&self, revision: u64) -> bool {
+        ![Checked::NoGrants, Checked::AllAt(revision)].contains(&self.0.checked.get())
+    }
+
+    /// The grants that were not yet taken at this revision of the snapshot.
+    pub fn take_unchecked_grants(&self, revision: u64) -> Vec<OpenGrant> {
+        let (mut unchecked, mut checked) = (Vec::new(), Checked::NoGrants);
+        for (key, exchange) in self.0.exchanges.borrow_mut().iter_mut() {
+            let Some((grant, last)) = &mut exchange.grant else { continue };
+            checked = Checked::AllAt(revision);
+            if last.replace(revision) != Some(revision) {
+                unchecked.push(OpenGrant { key, grant: grant.clone() });
+            }
+        }
+        self.0.checked.set(checked);
+        unchecked
+    }
+
+    /// Closes the exchange, if it is still open.
+    pub fn revoke(&self, OpenGrant { key, grant }: &OpenGrant) {
+        let mut exchanges = self.0.exchanges.borrow_mut();
+        let Some(exchange) = exchanges.get_mut(*key) else { return };
+        if exchange.grant.take_if(|(own, _)| Rc::ptr_eq(own, grant)).is_some() {
+            let (source, object) = (exchange.peer.source, &grant.route.ingress);
+            tracing::info!(%source, %object, "request closed: its API key or password was removed");
+            exchange.denied = true;
+            exchange.waker.take().into_iter().for_each(|waker| waker.wake());
+        }
+    }
+}
+
+impl ExchangeGuard {
+    #[inline(never)]
+    pub fn set_grant(&self, grant: Rc<Grant>) {
+        if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
+            exchange.grant = Some((grant, None));
+            self.registry.0.checked.set(Checked::NotAll);
+        }
+    }
+}

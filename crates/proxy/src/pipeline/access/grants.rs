@@ -1,0 +1,83 @@
+//! Ends the WebSockets, streams and downloads of an API key or a password that no longer gives access.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::passwords::PasswordAuth;
+use tokio::task::yield_now;
+
+use super::limits::Accepted;
+use super::password_checks::PasswordCheck;
+use crate::exchange::guards::{Credentials, Grant, OpenGrant};
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::scripted::{self, Scripted};
+use crate::pipeline::shared::Pipeline;
+
+/// Grants between two turns of the other tasks.
+const BATCH: usize = 128;
+
+/// `None` unless a key or a password was accepted.
+pub fn new(
+    request: &ClientRequest<'_>,
+    route: &Arc<Route>,
+    scripted: Option<&Scripted>,
+    Accepted { api_key, user, .. }: Accepted,
+) -> Option<Rc<Grant>> {
+    (api_key.is_some() || user.is_some()).then(|| {
+        let mut path = scripted::selecting_target(scripted, request);
+        path.truncate(path.find('?').unwrap_or(path.len()));
+        let (site, host) = (request.visitor().connection.site, request.host().map(Box::from));
+        Rc::new(Grant { site, host, path, route: route.clone(), api_key, user })
+    })
+}
+
+pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
+    for batch in open.chunks(BATCH) {
+        for exchange in batch {
+            if !holds(&pipeline, &exchange.grant).await {
+                pipeline.worker.exchanges.revoke(exchange);
+            }
+        }
+        yield_now().await;
+    }
+}
+
+/// An exchange outlasts its route, and the removal of all guards from it.
+async fn holds(pipeline: &Pipeline, grant: &Grant) -> bool {
+    let current = pipeline.worker.with_snapshot(|snapshot| current_route(snapshot, grant));
+    let Some(route) = current.filter(|route| !Arc::ptr_eq(route, &grant.route)) else { return true };
+    let rules = &route.policy.authentication;
+    let of_key = grant.api_key.zip(rules.api_key()).map(|(key, auth)| auth.keys.contains(key));
+    let of_user = match grant.user.as_ref().zip(rules.password()) {
+        Some((user, auth)) => Some(knows(pipeline, grant, user, auth).await),
+        None => None,
+    };
+    match (of_key, of_user) {
+        (None, None) => !route.action.is_closed() && !route.guards().any(Guard::requires_identity),
+        _ => of_key != Some(false) && of_user != Some(false),
+    }
+}
+
+/// The conditions of rules cannot be evaluated without the request, so one of the same object takes precedence.
+fn current_route(snapshot: &Snapshot, grant: &Grant) -> Option<Arc<Route>> {
+    let hosts = snapshot.hosts_for(grant.site, grant.host.as_deref());
+    let routes = hosts.flat_map(|host| host.routes.find_all(&grant.path)).flat_map(Route::with_alternatives);
+    routes
+        .min_by_key(|route| (route.kind, &route.ingress) != (grant.route.kind, &grant.route.ingress))
+        .cloned()
+}
+
+async fn knows(pipeline: &Pipeline, grant: &Grant, user: &Credentials, auth: &PasswordAuth) -> bool {
+    let Some(before) = grant.route.policy.authentication.password() else { return false };
+    if let Some(realm) = &auth.digest_realm {
+        let secret = auth.users.digest_secret(realm, &user.name);
+        return secret.is_some() && secret == before.users.digest_secret(realm, &user.name);
+    }
+    // Helm's `htpasswd` gives the same password a new salt at each upgrade.
+    auth.users.find(&user.name) == before.users.find(&user.name) && before.digest_realm.is_none()
+        || pipeline.passwords.check(&auth.users, user, &grant.route.ingress.namespace).await
+            == PasswordCheck::Valid
+}

@@ -1,0 +1,226 @@
+//! Refuses a request if its backend could take the path for one whose guards the request does not pass
+//! (`docs/adr/0067-guards-and-readings.md`).
+
+use std::ptr;
+use std::sync::Arc;
+
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::paths::canonical_path;
+use portcullis_snapshot::paths::readings::{Step, may_have_readings, readings, variants};
+use portcullis_telemetry::reasons::Reason;
+
+use super::view::RouteView;
+use super::{guests, matching, snippets};
+use crate::pipeline::access::addresses::{self, Requirement};
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::scripted::Scripted;
+
+/// Checks the path of the client, and the rewritten one if that has selected `route`.
+#[inline]
+pub fn check(
+    view: &RouteView<'_>,
+    host: &Host,
+    route: &Route,
+    scripted: Option<&Scripted>,
+) -> Result<(), Box<Refusal>> {
+    let is_rewritten = scripted.is_some_and(|it| it.selected_by.is_some());
+    if !view.has_variants && !is_rewritten && !may_have_readings(view.request.path()) {
+        return Ok(());
+    }
+    check_all(view, host, route, scripted)
+}
+
+#[inline(never)]
+fn check_all(
+    view: &RouteView<'_>,
+    host: &Host,
+    route: &Route,
+    scripted: Option<&Scripted>,
+) -> Result<(), Box<Refusal>> {
+    let RouteView { request, snapshot, .. } = *view;
+    if !route.action.forwards() || !has_guards(request, snapshot) {
+        return Ok(());
+    }
+    let rule = scripted.and_then(|it| it.base.as_deref()).unwrap_or(route);
+    let served = Served { request, snapshot, host, rule };
+    let requirement = addresses::requirement(request, route, scripted);
+    let others = readings_of(request.path())?;
+    let is_stricter = |path: &String| match served.rehearse(path) {
+        Rehearsal::Unrouted => false,
+        Rehearsal::Answered(_) => true,
+        Rehearsal::Routed(other_host, other, needed) => {
+            needed > requirement
+                || served.misses_host(other_host)
+                || other.guard_missing_from(route).is_some()
+        }
+    };
+    let mut is_hidden = others.iter().any(is_stricter) || served.hides_variant(request.path(), &others);
+
+    // The snippet of the host must not run again for a path that it may have written.
+    if let Some(target) = scripted.and_then(|it| it.selected_by.as_deref()) {
+        let path = target.split('?').next().unwrap_or(target);
+        let others = readings_of(path)?;
+        is_hidden |=
+            others.iter().any(|it| served.is_elsewhere(it, path)) || served.hides_variant(path, &others);
+    }
+    if is_hidden {
+        Err(ambiguous("an escape such as %2F, a ';' or the case hides a path with access rules"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Checks the rewritten `path` for the backend of `route`. `written` returns it without the parts from the request:
+/// the author of a rewrite may lead to a protected path, but the client must not.
+pub fn check_rewritten(
+    request: &ClientRequest<'_>,
+    snapshot: &Snapshot,
+    route: &Route,
+    path: &str,
+    written: impl FnOnce() -> Option<String>,
+) -> Result<(), Box<Refusal>> {
+    let written = has_guards(request, snapshot).then(written).flatten();
+    let Some(written) = written.filter(|written| written != path) else { return Ok(()) };
+    let Some(host) = matching::find(request, snapshot).0.rules else { return Ok(()) };
+    let served = Served { request, snapshot, host, rule: route };
+    let path = canonical_path(path).map_err(|error| ambiguous(format!("after a rewrite, {error}")))?;
+    let mut all = readings_of(&path)?;
+    all.push(path.into_owned());
+    all.extend(Vec::from_iter(all.iter().flat_map(|path| served.guarded_variants(path))));
+
+    let is_reached = |path: &String| served.shares_backend(path) && served.is_beyond(path, &written);
+    if all.iter().any(is_reached) {
+        return Err(ambiguous("the path is rewritten to one with access rules: request that path"));
+    }
+    Ok(())
+}
+
+fn has_guards(request: &ClientRequest<'_>, snapshot: &Snapshot) -> bool {
+    let mut hosts = snapshot.hosts_for(request.visitor().connection.site, request.host());
+    hosts.any(|host| host.guard_index.has_guards)
+}
+
+fn readings_of(path: &str) -> Result<Vec<String>, Box<Refusal>> {
+    readings(path, &Step::ALL).map_err(|_| ambiguous("the path has '.' or '..' next to an escaped ';'"))
+}
+
+fn ambiguous(message: impl Into<String>) -> Box<Refusal> {
+    Refusal::new(Reason::AmbiguousPath, message.into())
+}
+
+/// A request with the host and the rule that serve it.
+struct Served<'a> {
+    request: &'a ClientRequest<'a>,
+    snapshot: &'a Snapshot,
+    host: &'a Host,
+    rule: &'a Route,
+}
+
+/// What the stage `route` does with a path.
+enum Rehearsal<'a> {
+    Unrouted,
+    /// By a snippet.
+    Answered(Box<Refusal>),
+    Routed(&'a Host, Arc<Route>, Requirement),
+}
+
+impl<'a> Served<'a> {
+    fn find(&self, path: &str) -> (Option<&'a Arc<Host>>, Option<&'a Arc<Route>>) {
+        let (view, route) = matching::find_path(self.request, self.snapshot, path);
+        (view.rules, route)
+    }
+
+    /// Routes the request as if the client had sent `path`. Snippets run too, because they can guard a path.
+    fn rehearse(&self, path: &str) -> Rehearsal<'a> {
+        let (view, route) = matching::find_path(self.request, self.snapshot, path);
+        let Some(host) = view.rules else { return Rehearsal::Unrouted };
+        let has_snippet = host.snippet.is_some() || route.is_some_and(|route| route.policy.snippet.is_some());
+        let mut scripted = has_snippet.then(|| Scripted::for_path(self.request, path));
+        let route = match snippets::at_host(&view, route, &mut scripted) {
+            (_, Some(answer)) => return Rehearsal::Answered(answer),
+            (None, None) => return Rehearsal::Unrouted,
+            (Some(route), None) => route,
+        };
+        scripted.iter_mut().for_each(|scripted| guests::enter(&view, host, route, scripted));
+        match snippets::at_route(&view, host, route, &mut scripted, &mut None) {
+            Ok(route) => {
+                let requirement = addresses::requirement(self.request, &route, scripted.as_deref());
+                Rehearsal::Routed(host, route, requirement)
+            }
+            Err(answer) => Rehearsal::Answered(answer),
+        }
+    }
+
+    /// On a listener, a request can fall through to a wider host.
+    fn misses_host(&self, other: &Host) -> bool {
+        !ptr::eq(other, self.host) && other.guards().any(|guard| self.host.guards().all(|own| own != guard))
+    }
+
+    /// Whether `reading` selects another location than `path` has, or a rule with other guards.
+    fn is_elsewhere(&self, reading: &str, path: &str) -> bool {
+        let location = |path: &str, route| self.host.location_for(path, route).map(ptr::from_ref);
+        let route = self.host.route_for(reading, self.request.head());
+        match location(reading, route) {
+            None => route.is_some_and(|route| route.guard_missing_from(self.rule).is_some()),
+            other => other != location(path, self.host.route_for(path, self.request.head())),
+        }
+    }
+
+    fn hides_variant(&self, path: &str, readings: &[String]) -> bool {
+        let all = readings.iter().map(String::as_str).chain([path]);
+        all.flat_map(|path| self.guarded_variants(path)).any(|variant| {
+            self.find(&variant).1.is_some_and(|route| route.guard_missing_from(self.rule).is_some())
+        })
+    }
+
+    /// The variants of `path` that select a rule with `guard-path-variants`. A rule that matches `path` itself does
+    /// not count: a more specific one is meant to take that from it.
+    fn guarded_variants(&self, path: &str) -> Vec<String> {
+        let hosts = self.snapshot.hosts_for(self.request.visitor().connection.site, self.request.host());
+        let configured = hosts.map(|host| &host.guard_index.with_variants).filter(|paths| !paths.is_empty());
+        let is_guarded = |variant: &String| match self.find(variant) {
+            (Some(host), Some(route)) if route.guards_variants() => {
+                let matching = host.all_routes_for(path, self.request.head().into());
+                !matching.into_iter().any(|other| Arc::ptr_eq(other, route))
+            }
+            _ => false,
+        };
+        configured.flat_map(|paths| variants(path, paths)).filter(is_guarded).collect()
+    }
+
+    /// Whether the rules of the host assign `path` to a Service that the request goes to.
+    fn shares_backend(&self, path: &str) -> bool {
+        let (Some(host), Some(_)) = self.find(path) else { return false };
+        let mut rules = host.all_routes_for(path, self.request.head().into()).into_iter();
+        let assigning = rules.find(|rule| rule.action.forwards() || rule.action.is_closed());
+        assigning.is_some_and(|rule| self.rule.backends().iter().any(|own| rule.is_in_front_of(&own.service)))
+    }
+
+    /// Whether `path` is protected in a way that neither the request nor the path `written` is.
+    fn is_beyond(&self, path: &str, written: &str) -> bool {
+        let is_refusal = |rehearsal: &Rehearsal<'_>| match rehearsal {
+            Rehearsal::Unrouted => false,
+            Rehearsal::Answered(answer) => answer.status().is_client_error(),
+            Rehearsal::Routed(_, route, needed) => *needed == Requirement::Denied || route.action.is_denial(),
+        };
+        let reached = self.rehearse(path);
+        let other = if let Rehearsal::Routed(_, route, _) = &reached { Some(route) } else { None };
+        // A rule with credentials of its own is another entrance to the whole Service.
+        let is_own =
+            |guard: Guard<'_>| guard.requires_identity() && other.is_none_or(|it| !it.has_guard(guard));
+        let unpassed = other.into_iter().flat_map(|route| route.guards());
+        let mut unpassed =
+            unpassed.filter(|guard| guard.requires_identity() && !self.rule.has_guard(*guard)).peekable();
+        if self.rule.guards().any(is_own) || !is_refusal(&reached) && unpassed.peek().is_none() {
+            return false;
+        }
+        let written = format!("/{}", written.split('?').next().unwrap_or(written).trim_start_matches('/'));
+        let intended = self.rehearse(&canonical_path(&written).unwrap_or("/".into()));
+        let is_intended =
+            |guard| matches!(&intended, Rehearsal::Routed(_, route, _) if route.has_guard(guard));
+        is_refusal(&reached) && !is_refusal(&intended) || !unpassed.all(is_intended)
+    }
+}

@@ -1,0 +1,97 @@
+//! The ways in which clients of a route authenticate.
+
+use std::sync::Arc;
+
+use super::api_keys::ApiKeyAuth;
+use super::external_auth::ExternalAuth;
+use super::oidc::OidcLogin;
+use super::passwords::PasswordAuth;
+use super::tokens::{MeshTokens, TokenAuth};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum AuthRule {
+    /// At a waypoint: the tokens that requests may have.
+    MeshToken(Arc<MeshTokens>),
+    ApiKey(Arc<ApiKeyAuth>),
+    /// A JSON Web Token.
+    Token(Arc<TokenAuth>),
+    /// Basic or digest authentication.
+    Password(Arc<PasswordAuth>),
+    /// `auth-url`.
+    Service(Arc<ExternalAuth>),
+    /// Login by OpenID Connect.
+    Oidc(Arc<OidcLogin>),
+}
+
+impl AuthRule {
+    /// The annotation that enables the rule.
+    pub fn annotation(&self) -> &'static str {
+        match self {
+            Self::ApiKey(_) => "api-key-secret",
+            Self::MeshToken(_) | Self::Token(_) => "jwt-issuer",
+            Self::Password(_) => "auth-secret",
+            Self::Service(_) => "auth-url",
+            Self::Oidc(_) => "oidc-issuer",
+        }
+    }
+
+    /// The password precedes the service, as in nginx. The login is last, so that it starts only if no other rule
+    /// decides.
+    fn position(&self) -> u8 {
+        match self {
+            Self::MeshToken(_) => 0,
+            Self::ApiKey(_) => 1,
+            Self::Token(_) => 2,
+            Self::Password(_) => 3,
+            Self::Service(_) => 4,
+            Self::Oidc(_) => 5,
+        }
+    }
+}
+
+/// At most one rule of each kind, in the order of evaluation.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Authentication(Vec<AuthRule>);
+
+macro_rules! accessors {
+    ($($name:ident: $variant:ident($type:ty),)+) => {
+        $(pub fn $name(&self) -> Option<&Arc<$type>> {
+            self.0.iter().find_map(|rule| if let AuthRule::$variant(it) = rule { Some(it) } else { None })
+        })+
+    };
+}
+
+impl Authentication {
+    #[inline]
+    pub fn rules(&self) -> &[AuthRule] {
+        &self.0
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Replaces a rule of the same kind.
+    pub fn set(&mut self, rule: AuthRule) {
+        self.0.retain(|other| other.position() != rule.position());
+        self.0.insert(self.0.partition_point(|other| other.position() < rule.position()), rule);
+    }
+
+    pub fn remove_password(&mut self) {
+        self.0.retain(|rule| !matches!(rule, AuthRule::Password(_)));
+    }
+
+    pub fn remove_service(&mut self) {
+        self.0.retain(|rule| !matches!(rule, AuthRule::Service(_)));
+    }
+
+    accessors! {
+        mesh_tokens: MeshToken(MeshTokens),
+        api_key: ApiKey(ApiKeyAuth),
+        token: Token(TokenAuth),
+        password: Password(PasswordAuth),
+        service: Service(ExternalAuth),
+        oidc: Oidc(OidcLogin),
+    }
+}
