@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use portcullis_net::deadlines::{Deadline, Deadlines};
-use portcullis_net::drain::DrainWatch;
+use portcullis_net::drain::{DrainWatch, LAST_REQUEST};
 use portcullis_net::send_queue::reading_time;
 
 use crate::client::http2::activity::Activity;
@@ -25,6 +25,7 @@ pub const TOO_MANY_REJECTED: Violation = ErrorCode::ExcessiveLoad.because("too m
 
 pub struct Lifetime {
     drain: DrainWatch,
+    is_draining: bool,
     keep_alive: Duration,
     delivery_timeout: Duration,
     /// `None` before the first GOAWAY.
@@ -48,6 +49,7 @@ impl Lifetime {
     pub fn new(limits: &ClientLimits, drain: DrainWatch, deadlines: &Deadlines) -> Self {
         Self {
             drain,
+            is_draining: false,
             keep_alive: limits.keep_alive,
             delivery_timeout: limits.body_timeout.max(LINGER),
             awaited: None,
@@ -106,12 +108,18 @@ impl Lifetime {
     }
 
     fn must_end(&mut self, connection: &Http3Connection, activity: &Activity, cx: &mut Context<'_>) -> bool {
+        if activity.is_retired() || activity.has_cancelled_too_many() {
+            return true;
+        }
+        if self.drain.poll_started(cx).is_pending() {
+            return activity.is_idle(&mut self.deadline, self.keep_alive, cx);
+        }
+        if !std::mem::replace(&mut self.is_draining, true) {
+            self.deadline.reset(self.keep_alive.min(LAST_REQUEST));
+        }
         // Clients may not retry a request if the connection that they have opened for it starts with GOAWAY.
-        let is_draining = self.drain.poll_started(cx).is_ready()
-            && (connection.has_had_requests() || self.transit.poll_passed(cx).is_ready());
-        is_draining
-            || activity.is_retired()
-            || activity.has_cancelled_too_many()
-            || activity.is_idle(&mut self.deadline, self.keep_alive, cx)
+        let is_used = connection.has_had_requests() || self.transit.poll_passed(cx).is_ready();
+        // Between two requests, GOAWAY fails one that Chromium has assigned to the connection but not sent.
+        is_used && (activity.is_open() || self.deadline.poll_passed(cx).is_ready())
     }
 }
