@@ -260,3 +260,16 @@ fn restrictions_that_only_a_canary_has() {
         ],
     );
 }
+
+#[test]
+fn a_running_gateway_reports_an_allowlist_on_a_gateway_until_it_is_removed() {
+    let plain = format!("{SITE}{GATEWAY_API}");
+    let annotated =
+        "metadata: {name: edge, annotations: {portcullis.dev/allowlist-source-range: 192.0.2.0/24}}";
+    let gateway = Setup::new().named("site.yaml", &plain).start();
+    let is_listed = || gateway.admin("/api/v1/diagnostics").contains("instead of the Gateway");
+    gateway.write("site.yaml", &plain.replace("metadata: {name: edge}", annotated));
+    eventually("the warning", || is_listed() && gateway.log().contains("MisplacedAnnotation"));
+    gateway.write("site.yaml", &plain);
+    eventually("no warning", || !is_listed());
+}

@@ -10,15 +10,14 @@ mod zones;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::balancing::Balancing;
 use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::endpoint_health::HealthCheck;
 use portcullis_snapshot::hosts::BackendProtocol;
 use portcullis_store::objects::{
-    EndpointPort, EndpointSlice, Kind, ObjectName, PortProtocol, Service, ServiceKind, ServicePort,
-    ServicePortRef,
+    EndpointPort, EndpointSlice, ObjectName, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef,
 };
 use portcullis_store::routes::streams::{StreamService, StreamServices};
 use portcullis_store::routes::{RouteSet, RuleField, ServiceBackend};
@@ -163,8 +162,7 @@ fn health_check(
     let Some(service) = store.service(&key.service) else { return (None, Vec::new()) };
     let (check, mut diagnostics) =
         annotations::health_check(&key.service, &service.metadata.annotations, settings);
-    let object = ObjectRef::new(Kind::Service, &key.service);
-    diagnostics.extend(annotations::misplaced::wrong_object(&object, &service.metadata.annotations));
+    diagnostics.extend(annotations::misplaced::on_service(&service.metadata));
     let check = check.and_then(|(path, interval)| {
         let port_has_tls = match find_port(service, &key.port, PortProtocol::Tcp)? {
             Port::Listed(port) => {

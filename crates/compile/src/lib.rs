@@ -26,6 +26,7 @@ pub mod issuance;
 mod limit_server;
 mod mesh;
 mod mesh_services;
+mod misplaced;
 mod oidc;
 mod ownership;
 pub mod policies;
@@ -231,6 +232,7 @@ pub fn compile(
         next.report
             .set(Subject::Refusal(ObjectRef::new(key.0, &key.1)), store.refusal(key).into_iter().collect());
     }
+    next.report_misplaced(store, changes, &scope);
     // Before hosts and TCP services, which share the keys of clusters.
     for key in &scope.clusters {
         for by_service in [false, true] {

@@ -45,6 +45,8 @@ pub enum Subject {
     Object(ObjectRef),
     /// A refused object that is neither an Ingress nor a route.
     Refusal(ObjectRef),
+    /// Access annotations on an object without routes.
+    Misplaced(ObjectRef),
 }
 
 #[derive(Clone, Debug, Default)]

@@ -133,6 +133,7 @@ impl Scope {
                 }
                 Subject::Object(_)
                 | Subject::Refusal(_)
+                | Subject::Misplaced(_)
                 | Subject::Settings
                 | Subject::RouteDefaults
                 | Subject::DefaultCertificate

@@ -15,6 +15,7 @@ mod gateway_owners;
 mod gateways;
 mod incremental;
 mod listener_sets;
+mod misplaced;
 mod mutations;
 mod objects;
 mod owners;

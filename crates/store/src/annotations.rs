@@ -16,11 +16,12 @@ mod documentation;
 mod error_pages;
 mod external_auth;
 mod fixed_response;
-pub mod foreign;
+mod foreign;
 mod health_check;
 mod limits;
 mod mirror;
 pub mod misplaced;
+mod mistakes;
 mod oidc;
 mod options;
 mod readers;
@@ -31,6 +32,7 @@ mod row;
 mod service_row;
 mod sessions;
 mod snippets;
+mod spelling;
 mod stated;
 #[cfg(test)]
 mod tests;
@@ -55,11 +57,13 @@ pub use options::{AnnotationOptions, NGINX_PREFIX};
 pub use row::Annotation;
 use service_row::ServiceAnnotation;
 pub(crate) use snippets::{ForeignVariables, foreign_variables};
+pub(crate) use spelling::may_restrict;
 pub use stated::Stated;
 pub use without_effect::{Treatment, WITHOUT_EFFECT};
 
 use crate::routes::{Reference, RouteSet};
-use row::{AnnotationValue, Invalid, OnInvalid};
+use mistakes::Annotated;
+use row::{AnnotationValue, Invalid};
 
 /// Prefix of Portcullis. Annotations of ingress-nginx are supported under it too.
 pub const OWN_PREFIX: &str = "portcullis.dev";
@@ -69,14 +73,6 @@ const ISSUE_CERTIFICATE: &str = "issue-certificate";
 
 /// Limit for the unknown annotations of one object that are compared with all known names.
 const MAX_SUGGESTIONS: usize = 20;
-
-/// The start of the names of some access rules, and what stands for an unknown one.
-const FAMILIES: [(&str, &str); 4] = [
-    ("api-key", "api-key-*"),
-    ("fixed-response", "fixed-response-*"),
-    ("jwt-", "jwt-*"),
-    ("oidc-", "oidc-*"),
-];
 
 /// Heading and rows.
 type Topic = (&'static str, &'static [Annotation]);
@@ -128,6 +124,10 @@ static KNOWN: LazyLock<HashMap<&'static str, Known>> = LazyLock::new(|| {
     rows.chain(others).collect()
 });
 
+fn row_named(name: &str) -> Option<&'static Annotation> {
+    if let Known::Row(_, row) = KNOWN.get(name)? { Some(row) } else { None }
+}
+
 /// Marks the stand-in for a refused object whose paths are not known. It closes those of its namespace on its hosts.
 /// Not a valid key in Kubernetes.
 pub const CLOSES_NAMESPACE: &str = "portcullis.dev/<refused>";
@@ -150,10 +150,39 @@ pub fn read(
     options: &AnnotationOptions,
     shared: &[Box<str>],
 ) -> ReadAnnotations {
-    let diagnostics = misplaced::empty(object, annotations, &options.prefix);
-    let mut read = ReadAnnotations { diagnostics, ..ReadAnnotations::default() };
-    let mut given: Vec<_> =
-        annotations.iter().filter_map(|(key, text)| Given::new(key, text, &options.prefix)).collect();
+    let prefix = &*options.prefix;
+    let annotated = Annotated { object, annotations, prefix };
+    let misses = annotated.near_misses();
+    let given = annotations.iter().filter(|(key, _)| !misses.contains_key(key.as_str()));
+    let given = given.filter_map(|(key, text)| Given::new(key, text, prefix)).collect();
+    let mut read = apply(annotated, given, options, shared);
+    if let Some(miss) = misses.values().next() {
+        read.stated.route.refusal.get_or_insert(miss.family.pattern);
+    }
+    let (is_canary, found) = (read.stated.canary.is_enabled, &mut read.diagnostics);
+    found.extend(annotated.report(&misses, is_canary));
+    found.extend(annotated.empty());
+    if !is_canary {
+        found.extend(annotated.incomplete());
+    }
+    found.extend(misplaced::wrong_prefix(annotated, |key| misses.contains_key(key)));
+    let foreign = foreign::unread(object, annotations, prefix, found);
+    found.extend(foreign);
+    read
+}
+
+/// Whether a route of the Gateway API is closed because of this key.
+pub(crate) fn closes_route(key: &str) -> bool {
+    spelling::near_miss(key, OWN_PREFIX).is_some()
+}
+
+fn apply(
+    Annotated { object, annotations, .. }: Annotated<'_>,
+    mut given: Vec<Given<'_>>,
+    options: &AnnotationOptions,
+    shared: &[Box<str>],
+) -> ReadAnnotations {
+    let mut read = ReadAnnotations::default();
     if given.is_empty() {
         return read;
     }
@@ -196,8 +225,7 @@ pub fn read(
     let counts =
         |given: &Given<'_>| !is_canary || given.known.is_none() || canary::is_about_canaries(given.name);
     let report = |(given, (severity, reason, message)): (&Given<'_>, Problem)| {
-        let field = format!("metadata.annotations[{}]", quoted(given.key));
-        Diagnostic::new(severity, object.clone(), field, reason, message)
+        Diagnostic::new(severity, object.clone(), field_of_key(given.key), reason, message)
     };
     read.diagnostics.extend(problems.into_iter().filter(|(given, _)| counts(given)).map(report));
     read
@@ -226,8 +254,7 @@ impl<'a> Given<'a> {
         }
         let known = KNOWN.get(name).copied().filter(|_| is_own || name != ISSUE_CERTIFICATE);
         let is_given = match known {
-            // Whitespace counts as a value if the annotation restricts access.
-            Some(Known::Row(_, row)) if !matches!(row.on_invalid, OnInvalid::Ignored) => !text.is_empty(),
+            Some(Known::Row(_, row)) => row.is_set_by(text),
             Some(_) => !text.trim().is_empty(),
             None => !text.is_empty() || !KNOWN.contains_key(name),
         };
@@ -276,18 +303,7 @@ impl<'a> Given<'a> {
                 }
                 treatment.diagnostic(name, self.text)
             }
-            // Ignoring a misspelled rule would admit more clients than its author wants.
-            None => match FAMILIES.iter().find(|(start, _)| self.is_own && self.name.starts_with(start)) {
-                Some((_, family)) => {
-                    stated.route.refusal.get_or_insert(family);
-                    Some((
-                        Severity::Error,
-                        "InvalidAnnotation",
-                        format!("{} {}.", self.unknown(), row::CLOSES),
-                    ))
-                }
-                None => Some((Severity::Warning, "UnknownAnnotation", self.unknown())),
-            },
+            None => Some((Severity::Warning, "UnknownAnnotation", self.unknown())),
         }
     }
 
@@ -311,7 +327,11 @@ pub fn requests_certificate(annotations: &BTreeMap<String, String>) -> bool {
 /// Returns the field name for diagnostics. `own` are the annotations of the object under [`OWN_PREFIX`].
 pub fn field_of(name: &str, own: &[&'static str], prefix: &str) -> String {
     let prefix = if own.contains(&name) { OWN_PREFIX } else { prefix };
-    format!("metadata.annotations[{}]", quoted(&format!("{prefix}/{name}")))
+    field_of_key(&format!("{prefix}/{name}"))
+}
+
+pub(crate) fn field_of_key(key: &str) -> String {
+    format!("metadata.annotations[{}]", quoted(key))
 }
 
 /// Like [`field_of`], for an annotation of a route set.
@@ -327,7 +347,8 @@ fn unknown(name: &str, gets_suggestion: bool) -> String {
     }
     // Limits the time for very long names.
     let candidates = KNOWN.keys().filter(|_| gets_suggestion && name.len() <= 64);
-    let nearest = candidates.map(|known| (strsim::levenshtein(name, known), *known)).min();
+    let plain = name.to_ascii_lowercase().replace('_', "-");
+    let nearest = candidates.map(|known| (strsim::levenshtein(&plain, known), *known)).min();
     match nearest.filter(|(distance, known)| *distance <= known.len().div_ceil(4)) {
         Some((_, known)) => format!("unknown annotation {}: did you mean {known}?", quoted(name)),
         None => format!("unknown annotation {}: it has no effect.", quoted(name)),

@@ -46,6 +46,8 @@ pub struct Changes {
     pub routes_of_files: HashSet<(Kind, ObjectName)>,
     /// Objects of other kinds than Ingresses and routes that are refused, or no longer are.
     pub refusals: HashSet<(Kind, ObjectName)>,
+    /// Gateways, ListenerSets, classes and Namespaces that have access annotations, or no longer do.
+    pub misplaced: HashSet<(Kind, ObjectName)>,
     /// The zone of the Node changed. `all_hosts` is then set too.
     pub zone: bool,
     /// TCP or UDP services were added, removed or changed.
@@ -71,6 +73,7 @@ impl Changes {
             && self.gateway_objects.is_empty()
             && self.routes_of_files.is_empty()
             && self.refusals.is_empty()
+            && self.misplaced.is_empty()
             && !self.streams
             && self.staples.is_empty()
     }

@@ -215,6 +215,14 @@ impl GatewayObjects {
         oldest_first(self.gateways.values(), |it| it.metadata.age_order())
     }
 
+    pub fn gateway(&self, name: &ObjectName) -> Option<&Arc<Gateway>> {
+        self.gateways.get(name)
+    }
+
+    pub fn class(&self, name: &str) -> Option<&GatewayClass> {
+        self.classes.get(&ObjectName::new("", name))
+    }
+
     /// The oldest first.
     pub fn sets_of(&self, gateway: &ObjectName) -> Vec<&Arc<ListenerSet>> {
         let keys = self.dependents(&(Kind::Gateway, gateway.clone()), [Kind::ListenerSet]);

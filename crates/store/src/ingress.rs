@@ -8,7 +8,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostPattern, shared_name};
 
-use super::objects::{self, Ingress, IngressPath, Kind, PathType};
+use super::objects::{self, Ingress, IngressPath, IngressRule, Kind, PathType};
 use crate::annotations::{self, AnnotationOptions};
 use crate::routes::effects::{Effects, HostEffects};
 use crate::routes::references::{Reference, Use};
@@ -42,13 +42,7 @@ pub(crate) fn translate_with(
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
     let annotations::ReadAnnotations { stated, mut references, mut diagnostics, own } =
         annotations::read(&object, &metadata.annotations, options, shared);
-    diagnostics.extend(annotations::misplaced::wrong_prefix(&object, &metadata.annotations, &options.prefix));
-    diagnostics.extend(annotations::foreign::unread(
-        &object,
-        &metadata.annotations,
-        &options.prefix,
-        &diagnostics,
-    ));
+    diagnostics.extend(annotations::misplaced::among_labels(&object, metadata));
 
     let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
     for (position, rule) in ingress.rules.iter().enumerate() {
@@ -206,6 +200,16 @@ fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
             "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend."
         };
         warn(field, "EmptyRule", message);
+    }
+    let is_split = |(first, second): &(&IngressRule, &IngressRule)| {
+        first.host.is_some() && first.paths.is_empty() && second.host.is_none() && !second.paths.is_empty()
+    };
+    for (_, rule) in
+        ingress.rules.iter().zip(ingress.rules.iter().skip(1)).filter(is_split).take(MAX_EMPTY_RULES)
+    {
+        let message = "the rule has no host and so serves all hosts; if its paths are meant for the host of the rule \
+                       before it, remove the - in front of http";
+        warn(format!("spec.rules[{}]", rule.index), "SplitRule", message);
     }
     for rule in set.rules().filter(|rule| rule.answer == RuleAction::NotFound && !responds(&rule.effects)) {
         let field = match rule.field {

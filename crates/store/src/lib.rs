@@ -23,10 +23,11 @@ mod table;
 mod tests;
 mod updates;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::ocsp::OcspStatus;
 use portcullis_certs::revocation::RevocationStatus;
@@ -144,6 +145,7 @@ pub struct Store {
     /// Only Secrets whose certificate names an OCSP responder.
     secrets_by_leaf: Index<[u8; 32]>,
 
+    misplaced: BTreeMap<(Kind, ObjectName), Vec<Diagnostic>>,
     shared_variables: SharedVariables,
     ledger: Ledger,
     changes: Changes,
@@ -282,6 +284,11 @@ impl Store {
     /// Whether any Ingress enables the annotation `service-upstream`.
     pub fn has_service_upstream(&self) -> bool {
         self.routes_by_service > 0
+    }
+
+    /// The warnings about access annotations on objects above routes, whichever controller those belong to.
+    pub fn misplaced(&self) -> &BTreeMap<(Kind, ObjectName), Vec<Diagnostic>> {
+        &self.misplaced
     }
 
     pub fn plain(&self) -> &PlainObjects {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::ocsp::OcspStatus;
 use portcullis_snapshot::clusters::ClusterKey;
@@ -16,6 +17,7 @@ use super::objects::{
 use super::references::{clusters_of, pem_hosts, service_of, staplable_leaf};
 use super::table::{IndexUpdate, Table};
 use super::{REVOCATION_LISTS, ROOT_CERTIFICATES, Store, gateways};
+use crate::annotations::misplaced;
 use crate::routes::references::Use;
 use crate::routes::streams::{self, StreamService, StreamServices};
 use crate::routes::{Class, Reference, RouteSet};
@@ -30,6 +32,7 @@ impl Store {
         if self.has(&object) {
             return;
         }
+        self.set_misplaced((kind, name.clone()), misplaced::above_routes(&object));
         match object {
             Object::AuthorizationPolicy(new) => self.changes.policies |= self.authorization_policies.put(new),
             Object::PeerAuthentication(new) => self.changes.policies |= self.peer_authentications.put(new),
@@ -79,6 +82,7 @@ impl Store {
 
     pub(super) fn remove(&mut self, kind: Kind, name: &ObjectName) {
         self.forget(&(kind, name.clone()));
+        self.set_misplaced((kind, name.clone()), Vec::new());
         match kind {
             Kind::Authorization => self.changes.policies |= self.ready_policies.remove(name),
             Kind::AuthorizationPolicy => self.changes.policies |= self.authorization_policies.remove(name),
@@ -102,6 +106,15 @@ impl Store {
             _ if kind.is_route() => self.gateways.remove(kind, name, &mut self.changes),
             _ => self.set_plain(kind, name, None),
         }
+    }
+
+    fn set_misplaced(&mut self, key: (Kind, ObjectName), found: Vec<Diagnostic>) {
+        if !found.is_empty() {
+            self.misplaced.insert(key.clone(), found);
+        } else if self.misplaced.remove(&key).is_none() {
+            return;
+        }
+        self.changes.misplaced.insert(key);
     }
 
     fn set_pod(&mut self, name: &ObjectName, new: Option<Arc<Pod>>) {

@@ -3,14 +3,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_compile::{Compiled, compile};
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_sources::directory::Directory;
 use portcullis_sources::origins::Origins;
 use portcullis_store::annotations::AnnotationOptions;
-use portcullis_store::annotations::misplaced::wrong_object;
 use portcullis_store::objects::{Ingress, Object};
 use portcullis_store::{Event, Store};
 use portcullis_tls::tickets::Tickets;
@@ -36,25 +35,13 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
     let objects = batch.events.len();
     let mut origins = Origins::default();
     batch.origins.into_iter().for_each(|origin| origins.apply(origin));
-    let (mut ingresses, mut misplaced) = (Vec::new(), Vec::new());
+    let mut ingresses = Vec::new();
     let mut store = Store::with_annotation_options(AnnotationOptions::new(&settings))
         .with_services(settings.tcp_services_configmap.clone(), settings.udp_services_configmap.clone());
     store.set_snippet_settings(&settings);
     for event in batch.events {
-        match &event {
-            Event::Apply(Object::Ingress(ingress)) => ingresses.push(ingress.clone()),
-            // The compiler reports the Services that routes use.
-            Event::Apply(
-                object @ (Object::Gateway(_)
-                | Object::GatewayClass(_)
-                | Object::IngressClass(_)
-                | Object::ListenerSet(_)
-                | Object::Namespace(_)),
-            ) => {
-                let about = ObjectRef::new(object.kind(), &object.metadata().name);
-                misplaced.extend(wrong_object(&about, &object.metadata().annotations));
-            }
-            _ => {}
+        if let Event::Apply(Object::Ingress(ingress)) = &event {
+            ingresses.push(ingress.clone());
         }
         store.apply(event);
     }
@@ -63,8 +50,7 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
     let changes = store.take_changes();
     let compiled = compile(&store, &changes, &settings, &empty, now);
 
-    let about_objects =
-        compiled.report.all().cloned().chain(misplaced).map(|diagnostic| origins.locate(diagnostic));
+    let about_objects = compiled.report.all().cloned().map(|diagnostic| origins.locate(diagnostic));
     let about_files = batch.diagnostics.into_iter().flat_map(|file| file.diagnostics);
     let decoding = batch.object_diagnostics.into_iter().flat_map(|object| object.diagnostics);
     let mut diagnostics: Vec<_> = about_files.chain(decoding).chain(about_objects).collect();

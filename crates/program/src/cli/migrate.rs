@@ -105,8 +105,9 @@ impl MigrateArgs {
             let written = File::create_new(file).and_then(|mut file| file.write_all(values.as_bytes()));
             written.with_context(|| format!("cannot create {}", file.display()))?;
         }
-        let is_unenforced =
-            |it: &&Diagnostic| [misplaced::REASON, foreign_policies::REASON].contains(&it.reason);
+        let is_unenforced = |it: &&Diagnostic| {
+            [misplaced::REASON, misplaced::EMPTY, foreign_policies::REASON].contains(&it.reason)
+        };
         let unenforced: Vec<_> = examined.diagnostics.iter().filter(is_unenforced).cloned().collect();
         let unread = unread::unread(&examined, self.values.as_deref());
         if self.convert.to.is_some() {

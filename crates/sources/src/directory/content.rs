@@ -298,7 +298,6 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         }
         match decoded {
             Decoded::Object(mut object) => {
-                diagnostics.extend(near_misses::of_object(&object, element));
                 if let Object::Pod(pod) = &mut object {
                     pod.read_listed(element, &mut diagnostics);
                 }

@@ -324,6 +324,18 @@ fn diagnostics_are_reported_and_cleared() {
 }
 
 #[test]
+fn likely_mistakes_are_reported_as_in_a_folder() {
+    let mut odd = service("a", 4);
+    odd["spec"]["externalName"] = json!("shop.example");
+    let script =
+        move |path: &str, _| is_list_of(path, "services").then(|| list(5, std::slice::from_ref(&odd)));
+    run(script, |mut seen, _| async move {
+        let batch = seen.until(|_, batch| !batch.object_diagnostics.is_empty()).await;
+        assert!(batch.object_diagnostics[0].diagnostics[0].message.contains("without type: ExternalName"));
+    });
+}
+
+#[test]
 fn the_next_event_of_a_burst_clears_diagnostics() {
     let odd = |name: &str, version: u64| {
         let mut odd = service(name, version);

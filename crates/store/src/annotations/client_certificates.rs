@@ -7,7 +7,7 @@ use portcullis_snapshot::client_auth::{SUBJECT_PATTERN, VerifyClient};
 use portcullis_snapshot::redirects::Location;
 
 use super::readers::{ROUTE_SECRET, SWITCH, count, location};
-use super::row::{Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
+use super::row::{Access::Guard, Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
 
 const VERIFY: Reader<VerifyClient> = Reader {
     expects: "`on`, `off`, `optional` or `optional_no_ca`",
@@ -43,12 +43,12 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `ssl-redirect` is `false`. See [client-certificates.md](client-certificates.md), and
     /// [shared-hosts.md](shared-hosts.md) for a host of another namespace.
     "auth-tls-secret": ROUTE_SECRET => |stated, secret| stated.host.client_certificates.secret = Some(secret),
-        Ignored, "no client certificate is requested", "shop/client-ca";
+        Ignored, "no client certificate is requested", "shop/client-ca", Guard;
     /// `on` requires a valid certificate. `optional` also allows clients without a certificate. `optional_no_ca` also
     /// allows certificates of unknown CAs, which only prove that the client has the private key. `off` requests no
     /// certificate.
     "auth-tls-verify-client": VERIFY => |stated, verify| stated.host.client_certificates.verify = Some(verify),
-        Ignored, "`on` if `auth-tls-secret` is set", "optional";
+        Ignored, "`on` if `auth-tls-secret` is set", "optional", Guard;
     /// Maximum number of intermediate certificates in the chain of a client, up to 6.
     "auth-tls-verify-depth": DEPTH => |stated, depth| stated.host.client_certificates.depth = Some(depth),
         Ignored, "`1`", "2";
@@ -57,7 +57,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `^CN=web(,|$)` does not. Lookaround and backreferences are not supported. If the pattern is invalid, every
     /// request to the host gets 403.
     "auth-tls-match-cn": SUBJECT => |stated, subject| stated.host.client_certificates.subject = Some(subject),
-        Ignored, "all subjects are allowed", "^CN=(web|app)(,|$)";
+        Ignored, "all subjects are allowed", "^CN=(web|app)(,|$)", Guard;
     /// Sends the client certificate to backends in `ssl-client-cert`, as percent-encoded PEM.
     "auth-tls-pass-certificate-to-upstream":
         SWITCH => |stated, on| stated.host.client_certificates.pass_certificate = on,

@@ -20,7 +20,8 @@ pub fn documentation() -> String {
         "Annotations of an Ingress have the prefix `{NGINX_PREFIX}/`, like in ingress-nginx (setting \
         `annotations-prefix`), or `{OWN_PREFIX}/`, which takes precedence. Empty values count as not set. \
         Invalid values are ignored unless documented otherwise, and reported as `InvalidAnnotation`; unknown \
-        names are reported as `UnknownAnnotation`.\n"
+        names are reported as `UnknownAnnotation`. An access annotation that is misspelled, empty or incomplete \
+        [is reported, or closes its routes](troubleshooting.md#a-restriction-has-no-effect).\n"
     );
     for (heading, rows) in TOPICS {
         let _ = writeln!(page, "## {heading}\n");
@@ -73,7 +74,7 @@ const LISTS: [List; 5] = [
 ];
 
 fn section(page: &mut String, annotation: &Annotation) {
-    let Annotation { name, doc, expects, default, example, on_invalid, apply: _ } = annotation;
+    let Annotation { name, doc, expects, default, example, on_invalid, access: _, apply: _ } = annotation;
     let _ = writeln!(
         page,
         "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`"

@@ -12,7 +12,8 @@ use portcullis_snapshot::redirects::Location;
 
 use super::readers::{CONFIG_MAP, SWITCH, TEXT, entries, location, token};
 use super::row::{
-    Annotation, AnnotationValue, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations,
+    Access, Access::Guard, Annotation, AnnotationValue, Invalid, OnInvalid::Closes, OnInvalid::Ignored,
+    Reader, annotations,
 };
 use super::snippets;
 use super::stated::{Lifetimes, Stated};
@@ -162,6 +163,8 @@ fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
     statuses.split_whitespace().map(status).collect()
 }
 
+pub(super) const OF_AUTH_URL: Access = Access::OptionOf(&["auth-url"]);
+
 pub const ROWS: &[Annotation] = annotations! {
     /// URL of a service that authenticates each request. It receives the request headers without the body. A 2xx
     /// response allows the request. With 401, `auth-signin` applies; 403 is sent to the client. With any other status
@@ -170,38 +173,38 @@ pub const ROWS: &[Annotation] = annotations! {
             stated.login.server = server;
             stated.login.url = Some(url);
         },
-        Closes, "no external authentication", "http://oauth2-proxy.auth.svc.cluster.local:4180/oauth2/auth";
+        Closes, "no external authentication", "http://oauth2-proxy.auth.svc.cluster.local:4180/oauth2/auth", Guard;
     /// Redirects clients that are not authenticated to this page (302) instead of responding with 401. Unless the URL
     /// already contains it, the parameter `rd` with the URL of the request is added.
     "auth-signin": SIGN_IN => |stated, (url, own)| (stated.login.sign_in, stated.login.variables) = (Some(url), own),
-        Ignored, "the response 401", "https://$host/oauth2/start?rd=$escaped_request_uri";
+        Ignored, "the response 401", "https://$host/oauth2/start?rd=$escaped_request_uri", OF_AUTH_URL;
     /// Parameter of `auth-signin` for the URL of the request.
     "auth-signin-redirect-param": PARAMETER => |stated, name| stated.login.sign_in_parameter = Some(name),
-        Ignored, "`rd`", "redirect_to";
+        Ignored, "`rd`", "redirect_to", OF_AUTH_URL;
     /// Method of requests to `auth-url`.
     "auth-method": METHOD => |stated, method| stated.login.method = Some(method),
-        Ignored, "`GET`", "HEAD";
+        Ignored, "`GET`", "HEAD", OF_AUTH_URL;
     /// Headers from the response of `auth-url` that are sent to the backend. They replace those of the client.
     /// `Host` and fields for framing and the connection are not allowed.
     "auth-response-headers": FIELDS => |stated, fields| stated.login.response_fields = fields,
-        Closes, "none", "X-Auth-Request-User, X-Auth-Request-Email";
+        Closes, "none", "X-Auth-Request-User, X-Auth-Request-Email", OF_AUTH_URL;
     /// ConfigMap with headers for requests to `auth-url`. Values can contain [variables](snippets.md#variables).
     "auth-proxy-set-headers":
         FIELD_MAP => |stated, (name, own)| (stated.login.request_fields, stated.login.variables) = (Some(name), own),
-        Closes, "none", "auth-headers";
+        Closes, "none", "auth-headers", OF_AUTH_URL;
     /// Value of `X-Auth-Request-Redirect`.
     "auth-request-redirect": TEXT => |stated, text| stated.login.request_redirect = Some(text),
-        Ignored, "the path and query of the request", "https://$host$request_uri";
+        Ignored, "the path and query of the request", "https://$host$request_uri", OF_AUTH_URL;
     /// Caches the responses of `auth-url` under this key, for each host and route
     /// ([cache](external-authentication.md#cache)).
     "auth-cache-key": TEXT => |stated, key| stated.login.cache_key = Some(key),
-        Ignored, "no cache", "$remote_user$http_authorization";
+        Ignored, "no cache", "$remote_user$http_authorization", OF_AUTH_URL;
     /// Cache duration by response status.
     "auth-cache-duration": LIFETIMES => |stated, lifetimes| stated.login.cache_lifetimes = Some(lifetimes),
-        Ignored, "`200 202 401 5m`", "200 202 401 5m, 403 1m";
+        Ignored, "`200 202 401 5m`", "200 202 401 5m, 403 1m", OF_AUTH_URL;
     /// Sends the cookies of `auth-url` to the client for all response statuses.
     "auth-always-set-cookie": SWITCH => |stated, on| stated.login.always_set_cookie = on,
-        Ignored, "only with status 200, 201, 204, 206 or a redirect", "true";
+        Ignored, "only with status 200, 201, 204, 206 or a redirect", "true", OF_AUTH_URL;
     /// Applies the setting `global-auth-url` to the routes.
     "enable-global-auth": SWITCH => |stated, on| stated.route.global_login = Some(on),
         Ignored, "`true`", "false";

@@ -3,7 +3,9 @@
 use http::{HeaderValue, StatusCode};
 
 use super::readers;
-use super::row::{Annotation, Invalid, OnInvalid::Closes, Reader, annotations};
+use super::row::{
+    Access::Guard, Access::OptionOf, Annotation, Invalid, OnInvalid::Closes, Reader, annotations,
+};
 
 /// In bytes.
 const MAX_BODY: usize = 64 << 10;
@@ -37,7 +39,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `permanent-redirect` and `temporal-redirect` take precedence. A request for `auth-url` never gets a 2xx status
     /// from it.
     "fixed-response-status": STATUS => |stated, status| stated.response.status = Some(status),
-        Closes, "200 if `fixed-response-body` is set, otherwise requests are forwarded", "503";
+        Closes, "200 if `fixed-response-body` is set, otherwise requests are forwarded", "503", Guard;
 
     /// Body of the fixed response, without white space at its start and end. Variables are not replaced.
     "fixed-response-body": BODY => |stated, body| stated.response.body = Some(body),
@@ -45,5 +47,5 @@ pub const ROWS: &[Annotation] = annotations! {
 
     /// `Content-Type` of the fixed response.
     "fixed-response-content-type": MEDIA_TYPE => |stated, value| stated.response.content_type = Some(value),
-        Closes, "`text/html` if the body starts with `<`, otherwise `text/plain`, both in UTF-8", "application/json";
+        Closes, "`text/html` if the body starts with `<`, otherwise `text/plain`, both in UTF-8", "application/json", OptionOf(&["fixed-response-status", "fixed-response-body"]);
 };

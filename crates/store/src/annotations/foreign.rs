@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 
-use super::{KNOWN, Known, MAX_SUGGESTIONS, NGINX_PREFIX, OWN_PREFIX, misplaced, service_rows};
+use super::spelling::{is_meant_as_prefix, read_name};
+use super::{MAX_SUGGESTIONS, NGINX_PREFIX, OWN_PREFIX, field_of_key, misplaced, row_named, service_rows};
 use crate::near_misses::words::nearest;
 
 pub const REASON: &str = "ForeignAnnotation";
@@ -39,13 +40,9 @@ const COUNTERPARTS: [(&str, &str); 12] = [
     ("timeout-server", "proxy-read-timeout"),
 ];
 
-fn row_named(name: &str) -> Option<&'static str> {
-    if let Known::Row(_, row) = KNOWN.get(name)? { Some(row.name) } else { None }
-}
-
 /// For an Ingress or a route, whose annotations are read under `prefix` and [`OWN_PREFIX`]. Omits the fields that
 /// `reported` has, and annotations whose counterpart is set: charts write those of several controllers.
-pub fn unread(
+pub(super) fn unread(
     object: &ObjectRef,
     annotations: &BTreeMap<String, String>,
     prefix: &str,
@@ -53,11 +50,9 @@ pub fn unread(
 ) -> Vec<Diagnostic> {
     let is_set =
         |name| [prefix, OWN_PREFIX].iter().any(|it| annotations.contains_key(&format!("{it}/{name}")));
-    let is_read =
-        |key: &str| key.split_once('/').is_some_and(|(given, _)| given == prefix || given == OWN_PREFIX);
     let report = |key: &String| {
         let (start, name) = key.rsplit_once(['/', '.']).unwrap_or(("", key.as_str()));
-        let known = row_named(name);
+        let known = row_named(name).map(|row| row.name);
         let counterpart = || COUNTERPARTS.iter().find(|(other, _)| *other == name).map(|(_, own)| *own);
         let controller = CONTROLLERS.iter().find(|(start, _)| key.starts_with(start));
         let message = match (controller, known.or_else(counterpart)) {
@@ -76,33 +71,26 @@ pub fn unread(
                 )
             }
         };
-        let field = format!("metadata.annotations[{}]", quoted(key));
+        let field = field_of_key(key);
         let is_new = reported.iter().all(|it| it.field != field);
         is_new.then(|| Diagnostic::new(Severity::Warning, object.clone(), field, REASON, message))
     };
-    let given = annotations.iter().filter(|(key, value)| !value.is_empty() && !is_read(key));
+    let given =
+        annotations.iter().filter(|(key, value)| !value.is_empty() && read_name(key, prefix).is_none());
     given.take(5 * MAX_SUGGESTIONS).filter_map(|(key, _)| report(key)).take(MAX_SUGGESTIONS).collect()
 }
 
-fn is_meant_as_prefix(given: &str, prefix: &str) -> bool {
-    matches!(given, "" | "nginx" | "ingress.kubernetes.io")
-        || given.starts_with("portcullis")
-        || !given.starts_with("alb.")
-            && !given.starts_with("appgw.")
-            && nearest(given, [prefix, NGINX_PREFIX, OWN_PREFIX]).is_some()
-}
-
 /// Whether `key` is an annotation of Ingresses and routes, with its prefix.
-pub fn is_for_routes(key: &str) -> bool {
+pub(super) fn is_for_routes(key: &str) -> bool {
     matches!(key.split_once('/'), Some((OWN_PREFIX | NGINX_PREFIX, name)) if row_named(name).is_some())
 }
 
 /// The reason and message for an annotation of a Service that is meant for the gateway, but has no effect.
-pub fn on_service(key: &str) -> Option<(&'static str, String)> {
+pub(super) fn on_service(key: &str) -> Option<(&'static str, String)> {
     let (prefix, name) = key.split_once('/').unwrap_or(("", key));
     if is_for_routes(key) {
         let message = "the annotation has no effect on a Service: move it to the Ingress or HTTPRoute";
-        return (!misplaced::is_restriction(name)).then(|| (misplaced::REASON, message.to_owned()));
+        return Some((misplaced::REASON, message.to_owned()));
     }
     let meant = nearest(name, service_rows().map(|row| row.name))?;
     let is_wrong = (prefix, name) != (OWN_PREFIX, meant) && is_meant_as_prefix(prefix, OWN_PREFIX);

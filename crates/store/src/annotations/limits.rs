@@ -9,7 +9,9 @@ use portcullis_snapshot::limits::{Credential, LimitKey};
 use portcullis_tokens::claims::ClaimName;
 
 use super::readers::{NETWORKS, NETWORKS_EXAMPLE, SWITCH, whole};
-use super::row::{Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations};
+use super::row::{
+    Access, Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations,
+};
 
 const LIMIT: Reader<u32> =
     Reader { expects: "a number, or `0` for no limit", read: |value| whole(value.text) };
@@ -47,26 +49,30 @@ fn identity(name: &str) -> Option<LimitKey> {
     }))
 }
 
+const OF_RATE: Access = Access::OptionOf(&["limit-rps", "limit-rpm"]);
+const OF_LIMIT: Access = Access::OptionOf(&["limit-rps", "limit-rpm", "limit-connections"]);
+const OF_GLOBAL_RATE: Access = Access::OptionOf(&["global-rate-limit"]);
+
 pub const ROWS: &[Annotation] = annotations! {
     /// Maximum requests per second of one client to all routes of the Ingress, plus a burst
     /// (`limit-burst-multiplier`). Further requests get **503** (setting `limit-req-status-code`). See
     /// `whitelist-source-range` for the client address; IPv6 addresses share a limit per /64. Each replica of the
     /// gateway counts separately, unless `limit-shared` is set.
     "limit-rps": LIMIT => |stated, number| stated.limits.per_second = number,
-        Closes, "no limit", "10";
+        Closes, "no limit", "10", Guard;
     /// Maximum requests per minute, like `limit-rps`. If both are set, both apply.
     "limit-rpm": LIMIT => |stated, number| stated.limits.per_minute = number,
-        Closes, "no limit", "300";
+        Closes, "no limit", "300", Guard;
     /// Maximum concurrent requests of one client, including WebSockets. Further requests get **503** (setting
     /// `limit-conn-status-code`).
     "limit-connections": LIMIT => |stated, number| stated.limits.connections = number,
-        Closes, "no limit", "20";
+        Closes, "no limit", "20", Guard;
     /// Burst size for `limit-rps` and `limit-rpm`, as a multiple of the limit.
     "limit-burst-multiplier": FACTOR => |stated, factor| stated.limits.burst_multiplier = factor,
-        Ignored, "`5`", "1";
+        Ignored, "`5`", "1", OF_RATE;
     /// The [key](rate-limits.md#keys) by which `limit-rps` and `limit-rpm` distinguish clients.
     "limit-key": KEY => |stated, key| stated.limits.key = key,
-        Closes, "the client address", "identity:api-key";
+        Closes, "the client address", "identity:api-key", OF_RATE;
     /// All replicas [count together](rate-limits.md#replicas) for `limit-rps` and `limit-rpm`.
     "limit-shared": SWITCH => |stated, on| stated.limits.is_shared = on,
         Closes, "`false`", "true";
@@ -78,22 +84,22 @@ pub const ROWS: &[Annotation] = annotations! {
         Ignored, "the setting `limit-rate-after`", "1024";
     /// Client addresses that are exempt from `limit-rps`, `limit-rpm` and `limit-connections`.
     "limit-whitelist": NETWORKS => |stated, networks| stated.limits.exempt = networks,
-        Ignored, "none", NETWORKS_EXAMPLE;
+        Ignored, "none", NETWORKS_EXAMPLE, OF_LIMIT;
     /// Same as `limit-whitelist`, but takes precedence.
     "limit-allowlist": NETWORKS => |stated, networks| stated.limits.exempt = networks,
-        Ignored, "none", NETWORKS_EXAMPLE;
+        Ignored, "none", NETWORKS_EXAMPLE, OF_LIMIT;
     /// Requests of one client in `global-rate-limit-window`, which all replicas
     /// [count together](rate-limits.md#replicas). They may arrive at once. Further requests get **429** (setting
     /// `global-rate-limit-status-code`) with `Retry-After`.
     "global-rate-limit": LIMIT => |stated, number| stated.limits.global.requests = Some(number),
-        Closes, "no limit", "100";
+        Closes, "no limit", "100", Guard;
     /// Time in which a client regains all requests of `global-rate-limit`, which requires it.
     "global-rate-limit-window": WINDOW => |stated, window| stated.limits.global.window = Some(window),
         Closes, "none", "1m";
     /// The [key](rate-limits.md#keys) by which `global-rate-limit` distinguishes clients.
     "global-rate-limit-key": KEY => |stated, key| stated.limits.global.key = key,
-        Closes, "the client address", "$http_x_tenant";
+        Closes, "the client address", "$http_x_tenant", OF_GLOBAL_RATE;
     /// Client addresses that are exempt from `global-rate-limit`.
     "global-rate-limit-ignored-cidrs": NETWORKS => |stated, networks| stated.limits.global.exempt = networks,
-        Ignored, "none", NETWORKS_EXAMPLE;
+        Ignored, "none", NETWORKS_EXAMPLE, OF_GLOBAL_RATE;
 };

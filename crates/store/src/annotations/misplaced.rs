@@ -1,38 +1,19 @@
 //! Access annotations that the gateway does not read, so that the routes stay open: those with a wrong prefix or none,
-//! and those on an object without routes.
+//! those among labels, and those on an object without routes.
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, Short};
 
-use super::OWN_PREFIX;
+use super::mistakes::Annotated;
+use super::{NGINX_PREFIX, OWN_PREFIX, field_of_key, foreign, spelling};
+use crate::objects::{Kind, Metadata, Object};
 
 pub const REASON: &str = "MisplacedAnnotation";
+pub const EMPTY: &str = "EmptyAnnotation";
 
 /// For one object.
 const MAX_REPORTED: usize = 20;
-
-/// The annotations that turn on a restriction. The others only adjust one.
-const RESTRICTIONS: [&str; 18] = [
-    "allowlist-source-range",
-    "api-key-secret",
-    "auth-secret",
-    "auth-tls-match-cn",
-    "auth-tls-secret",
-    "auth-tls-verify-client",
-    "auth-type",
-    "auth-url",
-    "configuration-snippet",
-    "denylist-source-range",
-    "global-rate-limit",
-    "jwt-issuer",
-    "limit-connections",
-    "limit-rpm",
-    "limit-rps",
-    "oidc-issuer",
-    "server-snippet",
-    "whitelist-source-range",
-];
 
 /// Restrictions of other controllers, with the annotation that does the same.
 const OF_OTHERS: [(&str, &str); 7] = [
@@ -49,118 +30,114 @@ const OF_OTHERS: [(&str, &str); 7] = [
 const WITHOUT_COUNTERPART: [&str; 3] =
     ["konghq.com/plugins", "nginx.com/jwt-key", "traefik.ingress.kubernetes.io/router.middlewares"];
 
-/// For an Ingress or a route, whose annotations are read under `prefix` and [`OWN_PREFIX`]. A restriction that is also
-/// set correctly is not reported: charts write the annotations of several controllers.
-pub fn wrong_prefix(
-    object: &ObjectRef,
-    annotations: &BTreeMap<String, String>,
-    prefix: &str,
-) -> Vec<Diagnostic> {
-    let is_read =
-        |key: &str| key.split_once('/').is_some_and(|(given, _)| given == prefix || given == OWN_PREFIX);
-    let set = annotations.iter().filter(|(key, value)| is_read(key) && !value.is_empty());
-    let set = set.filter_map(|(key, _)| Some(key.split_once('/')?.1));
-    let set: Vec<_> = set.filter(|name| RESTRICTIONS.contains(name)).collect();
-    let is_set = |name: &str| set.iter().any(|given| same(given, name));
-    let unread = restrictions(annotations).filter(|(key, name)| !is_read(key) && !is_set(name));
+/// For an Ingress or a route. Omits the keys that `is_reported` accepts, and a restriction that is also set correctly:
+/// charts write the annotations of several controllers.
+pub(super) fn wrong_prefix(annotated: Annotated<'_>, is_reported: impl Fn(&str) -> bool) -> Vec<Diagnostic> {
+    let Annotated { object, annotations, prefix } = annotated;
+    let is_unread = |key: &str| spelling::read_name(key, prefix).is_none() && !is_reported(key);
+    let unread = guards(annotations, prefix, is_unread).filter(|(_, name)| !annotated.is_set(name));
     let renamed = unread
         .take(MAX_REPORTED)
-        .map(|(key, name)| warning(object, key, &format!("rename it to {prefix}/{name}")));
-    let is_open = |key: &&str| annotations.contains_key(*key) && !RESTRICTIONS.into_iter().any(is_set);
+        .map(|(key, name)| warning(object, field_of_key(key), &format!("rename it to {prefix}/{name}")));
+    let is_open = |key: &&str| annotations.contains_key(*key) && !annotated.has_guard();
     let advice = "if it restricts access, set annotations that do the same";
-    let replaced = WITHOUT_COUNTERPART.into_iter().filter(is_open).map(|key| warning(object, key, advice));
-    renamed.chain(replaced).collect()
+    let replaced = WITHOUT_COUNTERPART.into_iter().filter(is_open);
+    renamed.chain(replaced.map(|key| warning(object, field_of_key(key), advice))).collect()
 }
 
-/// Reports the access rules that are empty, and so have no effect. A chart that lacks a value writes that.
-pub(super) fn empty(
-    object: &ObjectRef,
-    annotations: &BTreeMap<String, String>,
-    prefix: &str,
-) -> Vec<Diagnostic> {
-    const RULES: [&str; 6] = [
-        "allowlist-source-range",
-        "api-key-secret",
-        "jwt-issuer",
-        "jwt-required-claims",
-        "oidc-issuer",
-        "whitelist-source-range",
-    ];
-    let read = annotations.iter().filter_map(|(key, value)| {
-        let (given, name) = key.split_once('/')?;
-        ((given == prefix || given == OWN_PREFIX) && RULES.contains(&name)).then_some((key, name, value))
-    });
-    let is_set = |name| read.clone().any(|(_, other, value)| same(other, name) && !value.is_empty());
-    let report = |(key, ..): (&String, _, _)| {
-        let message =
-            "The value is empty, so requests are served without this rule: set it, or remove the annotation.";
-        let field = format!("metadata.annotations[{}]", quoted(key));
-        Diagnostic::new(Severity::Warning, object.clone(), field, "EmptyAnnotation", message)
+/// The API server accepts most annotations as labels too.
+pub(crate) fn among_labels(object: &ObjectRef, metadata: &Metadata) -> impl Iterator<Item = Diagnostic> {
+    let is_annotation = |key: &&String| {
+        foreign::is_for_routes(key)
+            || spelling::read_name(key, NGINX_PREFIX).is_some() && spelling::may_restrict(key)
     };
-    read.clone().filter(|(_, name, _)| !is_set(*name)).map(report).collect()
-}
-
-/// For objects whose annotations never restrict access, such as Services.
-pub fn wrong_object(object: &ObjectRef, annotations: &BTreeMap<String, String>) -> Vec<Diagnostic> {
-    let advice =
-        |name| format!("set {OWN_PREFIX}/{name} on the Ingress or HTTPRoute instead of the {}", object.kind);
-    restrictions(annotations)
-        .take(MAX_REPORTED)
-        .map(|(key, name)| warning(object, key, &advice(name)))
-        .collect()
-}
-
-pub(crate) fn is_restriction(name: &str) -> bool {
-    RESTRICTIONS.contains(&name)
-}
-
-/// The keys that look like a restriction, each with its name.
-fn restrictions(annotations: &BTreeMap<String, String>) -> impl Iterator<Item = (&str, &'static str)> {
-    let is_off = |value: &str| matches!(value.trim(), "" | "0" | "false" | "none" | "off");
-    annotations.iter().filter(move |(_, value)| !is_off(value)).filter_map(|(key, _)| {
-        let given = key.rsplit(['/', '.']).next()?;
-        let of_other = || OF_OTHERS.iter().find(|(known, _)| known == key).map(|(_, name)| *name);
-        Some((
-            key.as_str(),
-            RESTRICTIONS.into_iter().find(|name| is_spelling(given, name)).or_else(of_other)?,
-        ))
+    metadata.labels.keys().filter(is_annotation).take(MAX_REPORTED).map(|key| {
+        let (field, message) = (
+            format!("metadata.labels[{}]", Short(key)),
+            "a label has no effect: move it to metadata.annotations",
+        );
+        Diagnostic::new(Severity::Warning, object.clone(), field, REASON, message)
     })
 }
 
-/// Ignores case, and takes `_` for `-`.
-fn is_spelling(given: &str, name: &str) -> bool {
-    let plain = |byte: u8| if byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
-    given.bytes().map(plain).eq(name.bytes())
+/// Also reports annotations that restrict nothing.
+pub fn on_service(service: &Metadata) -> Vec<Diagnostic> {
+    let object = ObjectRef::new(Kind::Service, &service.name);
+    let mut found = wrong_object(&object, service);
+    let others = service.annotations.keys().filter(|key| spelling::guard(key, NGINX_PREFIX).is_none());
+    let others = others.filter_map(|key| {
+        let (reason, message) = foreign::on_service(key)?;
+        Some(Diagnostic::new(Severity::Warning, object.clone(), field_of_key(key), reason, message))
+    });
+    found.extend(others.take(MAX_REPORTED));
+    found
 }
 
-fn same(given: &str, name: &str) -> bool {
-    let is_allowlist = |name| matches!(name, "allowlist-source-range" | "whitelist-source-range");
-    given == name || (is_allowlist(given) && is_allowlist(name))
+/// For the objects above routes, where other implementations read access rules. Empty for all other kinds.
+pub(crate) fn above_routes(object: &Object) -> Vec<Diagnostic> {
+    use Kind::{Gateway, GatewayClass, IngressClass, ListenerSet, Namespace};
+    if !matches!(object.kind(), Gateway | GatewayClass | IngressClass | ListenerSet | Namespace) {
+        return Vec::new();
+    }
+    let about = ObjectRef::new(object.kind(), &object.metadata().name);
+    let mut found = wrong_object(&about, object.metadata());
+    if let Object::Gateway(gateway) = object {
+        // Those of other programs are meant for the load balancer.
+        let is_ours = |key: &str| spelling::read_name(key, NGINX_PREFIX).is_some();
+        let copied = guards(&gateway.service_annotations, NGINX_PREFIX, is_ours).take(MAX_REPORTED);
+        let field = |key| field_of_key(key).replacen("metadata", "spec.infrastructure", 1);
+        found.extend(copied.map(|(key, name)| belongs_on_route(&about, field(key), name)));
+    }
+    found
 }
 
-fn warning(object: &ObjectRef, key: &str, advice: &str) -> Diagnostic {
-    let field = format!("metadata.annotations[{}]", quoted(key));
+fn wrong_object(object: &ObjectRef, metadata: &Metadata) -> Vec<Diagnostic> {
+    let misplaced = guards(&metadata.annotations, NGINX_PREFIX, |_| true).take(MAX_REPORTED);
+    let misplaced = misplaced.map(|(key, name)| belongs_on_route(object, field_of_key(key), name));
+    misplaced.chain(among_labels(object, metadata)).collect()
+}
+
+/// Those of the `selected` keys that look like a guard, each with its name.
+fn guards<'a>(
+    annotations: &'a BTreeMap<String, String>,
+    prefix: &'a str,
+    selected: impl Fn(&str) -> bool,
+) -> impl Iterator<Item = (&'a str, &'static str)> {
+    let is_off = |value: &str| matches!(value.trim(), "" | "0" | "false" | "none" | "off");
+    let given = annotations.iter().filter(move |(key, value)| !is_off(value) && selected(key));
+    given.filter_map(move |(key, _)| {
+        let of_other = || OF_OTHERS.iter().find(|(known, _)| known == key).map(|(_, name)| *name);
+        Some((key.as_str(), spelling::guard(key, prefix).map(|row| row.name).or_else(of_other)?))
+    })
+}
+
+fn belongs_on_route(object: &ObjectRef, field: String, name: &str) -> Diagnostic {
+    let advice =
+        format!("set {OWN_PREFIX}/{name} on the Ingress or HTTPRoute instead of the {}", object.kind);
+    warning(object, field, &advice)
+}
+
+fn warning(object: &ObjectRef, field: String, advice: &str) -> Diagnostic {
     let message = format!("The annotation is not read, so requests are served without it: {advice}.");
     Diagnostic::new(Severity::Warning, object.clone(), field, REASON, message)
 }
 
 #[cfg(test)]
 mod tests {
-    use portcullis_base::names::kind::Kind;
     use portcullis_base::names::object::ObjectName;
 
     use super::*;
-    use crate::annotations::{NGINX_PREFIX, rows};
+    use crate::annotations::rows;
 
     fn reported(annotations: &[(&str, &str)], prefix: &str) -> usize {
         let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web"));
         let annotations = annotations.iter().map(|&(key, value)| (key.into(), value.into())).collect();
-        wrong_prefix(&object, &annotations, prefix).len()
+        wrong_prefix(Annotated { object: &object, annotations: &annotations, prefix }, |_| false).len()
     }
 
     #[test]
     fn the_advice_names_annotations_that_exist() {
-        for name in RESTRICTIONS.into_iter().chain(OF_OTHERS.map(|(_, name)| name)) {
+        for name in OF_OTHERS.map(|(_, name)| name) {
             assert!(rows().any(|row| row.name == name), "{name}");
         }
     }
@@ -174,6 +151,8 @@ mod tests {
             "nginx.ingress.kubernetes.io.auth-type",
             "Nginx.Ingress.Kubernetes.io/Auth_TLS_Secret",
             "haproxy.org/allow-list",
+            "portculis.dev/alowlist-source-range",
+            "portcullis.dev-limit-rps",
             "jwt-issuer",
             "portcullis.io/api-key-secret",
         ] {
@@ -188,7 +167,7 @@ mod tests {
             &[("portcullis.dev/auth-url", "x"), ("nginx.ingress.kubernetes.io/auth-type", "x")][..],
             &[("haproxy.org/allow-list", "x"), ("portcullis.dev/allowlist-source-range", "x")],
             &[("alb.ingress.kubernetes.io/auth-type", "none"), ("auth-url", "")],
-            &[("ingress.kubernetes.io/rewrite-target", "/"), ("a.example/oauth-url", "x")],
+            &[("ingress.kubernetes.io/rewrite-target", "/"), ("a.example/oauth-url", "x"), ("author", "x")],
         ] {
             assert_eq!(reported(annotations, NGINX_PREFIX), 0, "{annotations:?}");
         }

@@ -8,7 +8,7 @@ use portcullis_settings::value::Scalar;
 use portcullis_tokens::claims::ClaimName;
 
 use super::readers::{ROUTE_SECRET, boolean, entries};
-use super::row::{Annotation, Invalid, OnInvalid::Closes, Reader, annotations};
+use super::row::{Access::Guard, Annotation, Invalid, OnInvalid::Closes, Reader, annotations};
 use super::tokens::{CLAIM_RULES, ISSUER};
 
 /// Another namespace could send the client secret to a provider of its own, and seal cookies.
@@ -52,15 +52,15 @@ pub const ROWS: &[Annotation] = annotations! {
     /// document. Browsers without a session are redirected to the provider, and other clients get **401**. Needs
     /// `oidc-secret` and `oidc-allow`.
     "oidc-issuer": ISSUER => |stated, issuer| stated.route.oidc().issuer = Some(issuer),
-        Closes, "no login", "https://id.example.com/realms/staff";
+        Closes, "no login", "https://id.example.com/realms/staff", Guard;
     /// Secret with the keys `client-id`, `client-secret` and `cookie-secret`, and optionally `previous-cookie-secret`.
     /// If it is missing or incomplete, all requests get 503.
     "oidc-secret": OWN_SECRET => |stated, secret| stated.route.oidc().secret = Some(secret),
-        Closes, "none", "login";
+        Closes, "none", "login", Guard;
     /// The users who may use the routes; others get **403**. `email` and `email_domain` stand for an address that the
     /// provider has verified. `sub` alone allows every account of the provider.
     "oidc-allow": CLAIM_RULES => |stated, rules| stated.route.oidc().rules = Some(rules),
-        Closes, "none", "email_domain = example.com, groups = admins or support";
+        Closes, "none", "email_domain = example.com, groups = admins or support", Guard;
     /// Scopes that are requested besides `openid`.
     "oidc-scopes": SCOPES => |stated, scopes| stated.route.oidc().scopes = Some(scopes),
         Closes, "`email profile`", "email profile groups";

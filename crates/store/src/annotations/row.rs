@@ -22,16 +22,19 @@ pub struct Annotation {
     pub default: &'static str,
     pub example: &'static str,
     pub on_invalid: OnInvalid,
+    /// `None` if the annotation has no part in access control, or one that cannot be lost unnoticed.
+    pub access: Option<Access>,
     /// Applies a value. Changes nothing if it returns an error.
     pub apply: fn(&mut AnnotationValue<'_>, &mut Stated) -> Result<(), Invalid>,
 }
 
-/// Syntax: documentation, `"name": READER => effect, on_invalid, default, example;`.
+/// Syntax: documentation, `"name": READER => effect, on_invalid, default, example;`. A row for access control ends
+/// with its [`Access`].
 macro_rules! annotations {
     ($(
         $(#[doc = $doc:literal])+
         $name:literal: $reader:expr => $effect:expr,
-        $on_invalid:expr, $default:literal, $example:expr;
+        $on_invalid:expr, $default:literal, $example:expr $(, $access:expr)?;
     )+) => {
         &[$($crate::annotations::row::Annotation {
             name: $name,
@@ -40,11 +43,23 @@ macro_rules! annotations {
             default: $default,
             example: $example,
             on_invalid: $on_invalid,
+            access: [$($access)?].first().copied(),
             apply: |value, stated| $reader.apply(value, stated, $effect),
         },)+]
     };
 }
 pub(super) use annotations;
+
+/// The part of an annotation in access control. It determines which mistakes are reported.
+#[derive(Clone, Copy)]
+pub enum Access {
+    /// Without it, more requests reach the backend.
+    Guard,
+    /// A guard that ingress-nginx applies only together with this annotation.
+    GuardWith(&'static str),
+    /// Has no effect unless one of these annotations is set.
+    OptionOf(&'static [&'static str]),
+}
 
 /// Handling of an invalid value.
 #[derive(Clone, Copy)]
@@ -141,6 +156,16 @@ impl<T> Reader<T> {
 }
 
 impl Annotation {
+    pub fn is_guard(&self) -> bool {
+        matches!(self.access, Some(Access::Guard | Access::GuardWith(_)))
+    }
+
+    /// Whether `text` counts as a value. Whitespace does if an invalid value restricts access.
+    pub(super) fn is_set_by(&self, text: &str) -> bool {
+        let text = if let OnInvalid::Ignored = self.on_invalid { text.trim() } else { text };
+        !text.is_empty()
+    }
+
     /// Returns the message about an invalid value.
     pub(super) fn complaint(&self, value: &AnnotationValue<'_>, invalid: &Invalid) -> String {
         let consequence = match self.handling(invalid) {

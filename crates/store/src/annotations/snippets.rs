@@ -10,8 +10,10 @@ use portcullis_settings::snippets::request_text::unknown_variables;
 use portcullis_settings::snippets::{Context, Origin, Snippet};
 use portcullis_snapshot::client_auth::VerifyClient;
 
+use super::external_auth::OF_AUTH_URL;
 use super::row::{
-    Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid, OnInvalid::Closes, Reader, annotations,
+    Access::Guard, Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid, OnInvalid::Closes, Reader,
+    annotations,
 };
 use super::stated::Stated;
 use super::{backend_tls, client_certificates};
@@ -132,15 +134,15 @@ pub const ROWS: &[Annotation] = annotations! {
     /// ACME challenges. On a host of [another namespace](shared-hosts.md), it applies only to the
     /// paths of its own namespace. The setting `allow-snippet-annotations` can forbid all snippet annotations.
     "server-snippet": OF_SERVER => for_server,
-        CLOSES_HOSTS, "none", "location = /internal { deny all; }";
+        CLOSES_HOSTS, "none", "location = /internal { deny all; }", Guard;
     /// nginx configuration for the routes of the Ingress, see [snippets.md](snippets.md).
     "configuration-snippet": OF_ROUTE => for_route,
-        Closes, "none", "more_set_headers \"X-Frame-Options: DENY\";";
+        Closes, "none", "more_set_headers \"X-Frame-Options: DENY\";", Guard;
     /// nginx configuration for requests to `auth-url`: `proxy_set_header`, `set`, `auth_request_set`, `if`, and
     /// `return`, whose status counts as that of the service.
     "auth-snippet": OF_LOGIN => |stated, owned| {
             note("auth-snippet", &owned, stated);
             stated.login.snippet = Some(owned.0.into());
         },
-        Closes, "none", "proxy_set_header X-Tenant $host;";
+        Closes, "none", "proxy_set_header X-Tenant $host;", OF_AUTH_URL;
 };

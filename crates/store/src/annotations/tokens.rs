@@ -12,7 +12,7 @@ use portcullis_tokens::token::Audiences;
 
 use super::external_auth::identity_field;
 use super::readers::{ROUTE_SECRET, entries, token};
-use super::row::{Annotation, Invalid, OnInvalid::Closes, Reader, annotations};
+use super::row::{Access::Guard, Annotation, Invalid, OnInvalid::Closes, Reader, annotations};
 
 /// Entries in a list of audiences or headers.
 const MAX_ENTRIES: usize = 32;
@@ -84,14 +84,14 @@ pub const ROWS: &[Annotation] = annotations! {
             let provider = &mut stated.route.token().provider;
             (provider.issuer, provider.namespace) = issuer;
         },
-        Closes, "no token is required", "https://login.example.com/realms/shop";
+        Closes, "no token is required", "https://login.example.com/realms/shop", Guard;
     /// The claim `aud` must contain one of these. `*` accepts every token of the issuer, also those for other
     /// applications.
     "jwt-audiences": AUDIENCES => |stated, audiences| stated.route.token().audiences = Some(audiences),
-        Closes, "none; `jwt-issuer` requires it", "orders-api";
+        Closes, "none; `jwt-issuer` requires it", "orders-api", Guard;
     /// Claims that a token must have; with other tokens, requests get **403** ([rules](tokens.md#required-claims)).
     "jwt-required-claims": CLAIM_RULES => |stated, rules| stated.route.token().required = rules,
-        Closes, "none", "scope = orders:read, groups = sales or support";
+        Closes, "none", "scope = orders:read, groups = sales or support", Guard;
     /// Request headers in which the backend gets claims. Those of the client are removed, also if the token lacks the
     /// claim.
     "jwt-claim-headers": CLAIM_HEADERS => |stated, fields| stated.route.token().fields = fields,

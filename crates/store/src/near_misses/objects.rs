@@ -3,7 +3,6 @@
 use portcullis_base::diagnostics::quoted;
 
 use super::words::{field_advice, nearest};
-use crate::annotations::{self, foreign};
 use crate::objects::{Diagnostics, Element, Field};
 
 /// The fields of `ObjectMeta`.
@@ -35,35 +34,7 @@ const MAX_UNKNOWN: usize = 20;
 /// The top level, which has the fields `own`, and the metadata.
 pub fn outline(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
     misspelled(root, ["apiVersion", "kind", "metadata"].iter().chain(own).copied(), found);
-    let metadata = root.member("metadata");
-    misspelled(&metadata, METADATA.split(' '), found);
-    let labels = metadata.member("labels");
-    for (key, field) in labels.entries(&mut Diagnostics::new()) {
-        if foreign::is_for_routes(key) {
-            found.warning(
-                &field,
-                annotations::misplaced::REASON,
-                "a label has no effect: move it to metadata.annotations",
-            );
-        }
-    }
-}
-
-pub fn ingress(root: &Field<'_>, found: &mut Diagnostics) {
-    outline(root, &["spec", "status"], found);
-    let spec = root.member("spec");
-    let rules = spec.member("rules");
-    let has_only = |rule: &Field<'_>, key: &str, other: &str| {
-        rule.element().get(key).is_some() && rule.element().get(other).is_none()
-    };
-    let items = || rules.items(&mut Diagnostics::new());
-    for (first, second) in items().zip(items().skip(1)) {
-        if has_only(&first, "host", "http") && has_only(&second, "http", "host") {
-            let message = "the rule has no host and so serves all hosts; if its paths are meant for the host of the \
-                           rule before it, remove the - in front of http";
-            found.warning(&second, "SplitRule", message);
-        }
-    }
+    misspelled(&root.member("metadata"), METADATA.split(' '), found);
 }
 
 pub fn route(root: &Field<'_>, found: &mut Diagnostics) {
@@ -77,7 +48,7 @@ pub fn route(root: &Field<'_>, found: &mut Diagnostics) {
 pub fn service(root: &Field<'_>, found: &mut Diagnostics) {
     const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
     outline(root, &["spec", "status"], found);
-    let (metadata, spec) = (root.member("metadata"), root.member("spec"));
+    let spec = root.member("spec");
     misspelled(&spec, SERVICE_SPEC.split(' '), found);
     let kind = spec.element().get_str("type").unwrap_or_default();
     if kind != "ExternalName" && spec.get("externalName").is_some() {
@@ -95,12 +66,6 @@ pub fn service(root: &Field<'_>, found: &mut Diagnostics) {
             let message =
                 format!("the port is ignored: the protocol must be TCP or UDP, not {}", quoted(protocol));
             found.warning(&port.member("protocol"), "InvalidValue", message);
-        }
-    }
-    let annotations = metadata.member("annotations");
-    for (key, field) in annotations.entries(&mut Diagnostics::new()).take(MAX_UNKNOWN) {
-        if let Some((reason, message)) = foreign::on_service(key) {
-            found.warning(&field, reason, message);
         }
     }
 }

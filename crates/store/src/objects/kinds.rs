@@ -3,6 +3,7 @@
 use portcullis_base::diagnostics::quoted;
 
 use super::{Diagnostics, Element, Field, Kind, Metadata, Object, ObjectName, entries};
+use crate::near_misses;
 
 /// Result of decoding one document.
 pub enum Decoded {
@@ -82,6 +83,7 @@ impl Object {
         match Self::decode_as(kind, metadata, &root, diagnostics).or(unreadable) {
             Some(object) => {
                 diagnostics.leave();
+                diagnostics.extend(near_misses::of_object(&object, element));
                 Decoded::Object(object)
             }
             None => unusable(kind, Some(name), diagnostics),

@@ -6,7 +6,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::field::quoted;
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
-use crate::annotations::misplaced::is_restriction;
+use crate::annotations::may_restrict;
 
 /// A copy of the whole object, which only `kubectl apply` reads.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -118,15 +118,12 @@ fn structured_annotations<'a>(metadata: &Field<'a>) -> impl Iterator<Item = (Str
         Some(Element::Map(entries)) => &entries[..],
         _ => &[],
     };
-    let protects = |name: &str| name == "fixed-response-status" || is_restriction(name);
     entries.iter().filter_map(move |(key, value)| {
         let text = match value {
             Element::String(_) => return None,
             Element::Null => String::new(),
             Element::List(_) | Element::Map(_) => serde_json::to_string(value).ok()?,
-            _ => serde_json::to_string(value)
-                .ok()
-                .filter(|_| key.split_once('/').is_some_and(|(_, name)| protects(name)))?,
+            _ => serde_json::to_string(value).ok().filter(|_| may_restrict(key))?,
         };
         Some((key.to_string(), text))
     })

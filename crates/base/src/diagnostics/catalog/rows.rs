@@ -71,7 +71,9 @@ topics! {
         EmptyAnnotation: "An access annotation is empty, so requests are served without it.", "Set it, or remove it.";
         ForeignAnnotation: "An annotation of another controller, or one with a wrong prefix, has no effect.",
             "Use its counterpart in [annotations](annotations.md).";
-        InvalidAnnotation: "The value is invalid; if the annotation restricts access, requests get 503.",
+        IncompleteAnnotation: "An access annotation lacks the one that it belongs to.",
+            "Add the named one, or remove it.";
+        InvalidAnnotation: "The value is invalid, or the name misspelled; if the annotation restricts access, requests get 503.",
             "Correct it; see [annotations](annotations.md).";
         InvalidConfigMap: "A ConfigMap with headers has an invalid entry.", "Correct the entry.";
         MisplacedAnnotation: "An annotation is not read where it stands, so requests are served without it.",

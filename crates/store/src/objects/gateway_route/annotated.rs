@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 
 use crate::annotations::{self, AnnotationOptions, NGINX_PREFIX, OWN_PREFIX};
 use crate::objects::{Kind, Metadata};
@@ -12,20 +12,15 @@ use crate::routes::{Class, Owner, Role, RouteSet};
 /// Returns `None` for a route without such annotations.
 pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> {
     let object = ObjectRef::new(owner.kind, &owner.name);
-    let mut others = metadata.annotations.clone();
-    // Those have their own hints.
-    others.retain(|key, _| key.split_once('/').is_none_or(|(prefix, _)| prefix != NGINX_PREFIX));
-    let mut ignored = annotations::misplaced::wrong_prefix(&object, &others, OWN_PREFIX);
-    ignored.extend(annotations::foreign::unread(&object, &others, OWN_PREFIX, &ignored));
+    let mut ignored: Vec<_> = annotations::misplaced::among_labels(&object, metadata).collect();
     let mut supported = metadata.annotations.clone();
     supported.retain(|key, _| {
         let hint = match key.split_once('/').map(|(prefix, name)| (prefix, alternative_to(name))) {
-            Some((OWN_PREFIX, None)) => return true,
             Some((OWN_PREFIX | NGINX_PREFIX, Some(alternative))) => alternative,
-            Some((NGINX_PREFIX, None)) => "use the prefix portcullis.dev",
-            _ => return false,
+            Some((NGINX_PREFIX, None)) if !annotations::closes_route(key) => "use the prefix portcullis.dev",
+            _ => return true,
         };
-        let field = format!("metadata.annotations[{}]", quoted(key));
+        let field = annotations::field_of_key(key);
         let message = format!("The annotation has no effect on {}s: {hint}.", owner.kind);
         ignored.push(Diagnostic::new(
             Severity::Warning,
@@ -36,10 +31,10 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
         ));
         false
     });
-    if supported.is_empty() && ignored.is_empty() {
+    let mut read = annotations::read(&object, &supported, &AnnotationOptions::with_prefix(OWN_PREFIX), &[]);
+    if read.own.is_empty() && read.diagnostics.is_empty() && ignored.is_empty() {
         return None;
     }
-    let mut read = annotations::read(&object, &supported, &AnnotationOptions::with_prefix(OWN_PREFIX), &[]);
     // Enables `proxy-protocol`.
     read.stated.is_passed_through = matches!(owner.kind, Kind::TlsRoute | Kind::TcpRoute);
     let (_, mut effects, host_effects) = read.stated.finish(&[]);

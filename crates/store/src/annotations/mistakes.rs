@@ -1,0 +1,114 @@
+//! Access annotations of an Ingress or a route that are misspelled, empty or incomplete.
+
+use std::collections::BTreeMap;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
+
+use super::row::{Access, Annotation, CLOSES, OnInvalid};
+use super::spelling::{self, NearMiss};
+use super::{MAX_SUGGESTIONS, OWN_PREFIX, field_of_key, row_named};
+
+/// The annotations of an object, which are read under `prefix` and [`OWN_PREFIX`].
+#[derive(Clone, Copy)]
+pub(super) struct Annotated<'a> {
+    pub object: &'a ObjectRef,
+    pub annotations: &'a BTreeMap<String, String>,
+    pub prefix: &'a str,
+}
+
+impl<'a> Annotated<'a> {
+    /// The known annotations, each with its key and whether it has a value.
+    fn rows(self) -> impl Iterator<Item = (&'a str, &'static Annotation, bool)> {
+        self.annotations.iter().filter_map(move |(key, text)| {
+            let row = row_named(spelling::read_name(key, self.prefix)?)?;
+            Some((key.as_str(), row, row.is_set_by(text)))
+        })
+    }
+
+    /// Whether the annotation or its synonym has a value.
+    pub fn is_set(self, name: &str) -> bool {
+        const ALLOWLISTS: [&str; 2] = ["allowlist-source-range", "whitelist-source-range"];
+        let names = if ALLOWLISTS.contains(&name) { &ALLOWLISTS[..] } else { &[name] };
+        names.iter().filter_map(|name| row_named(name)).any(|row| {
+            let text = |prefix| self.annotations.get(&format!("{prefix}/{}", row.name));
+            [self.prefix, OWN_PREFIX].into_iter().filter_map(text).any(|text| row.is_set_by(text))
+        })
+    }
+
+    pub fn has_guard(self) -> bool {
+        self.rows().any(|(_, row, is_set)| is_set && row.is_guard())
+    }
+
+    pub fn warning(self, key: &str, reason: &'static str, message: String) -> Diagnostic {
+        Diagnostic::new(Severity::Warning, self.object.clone(), field_of_key(key), reason, message)
+    }
+
+    /// The keys that close the routes. One with a wrong prefix does not if it is empty or also set correctly: charts
+    /// write the annotations of several controllers.
+    pub fn near_misses(self) -> BTreeMap<&'a str, NearMiss> {
+        let closing = self.annotations.iter().filter_map(|(key, text)| {
+            let miss = spelling::near_miss(key, self.prefix)?;
+            let is_redundant = || text.is_empty() || miss.meant.is_some_and(|name| self.is_set(name));
+            (spelling::read_name(key, self.prefix).is_some() || !is_redundant())
+                .then_some((key.as_str(), miss))
+        });
+        closing.collect()
+    }
+
+    /// A canary has no routes of its own that could be closed.
+    pub fn report(self, misses: &BTreeMap<&str, NearMiss>, is_canary: bool) -> Vec<Diagnostic> {
+        let report = |(key, miss): (&&str, &NearMiss)| {
+            let advice = match miss.meant {
+                Some(name) => format!("did you mean {OWN_PREFIX}/{name}?"),
+                None => format!("use one of the names {} in docs/annotations.md.", miss.family.pattern),
+            };
+            let unknown = format!("unknown annotation {}: {advice}", quoted(key));
+            if is_canary {
+                let message = format!("{unknown} Access rules belong on the main Ingress of a canary.");
+                return self.warning(key, "UnknownAnnotation", message);
+            }
+            let error = self.warning(key, "InvalidAnnotation", format!("{unknown} {CLOSES}."));
+            Diagnostic { severity: Severity::Error, ..error }
+        };
+        misses.iter().take(MAX_SUGGESTIONS).map(report).collect()
+    }
+
+    /// A chart that lacks a value writes an empty one.
+    pub fn empty(self) -> impl Iterator<Item = Diagnostic> {
+        let restricts = |row: &Annotation| {
+            row.is_guard() || row.access.is_some() && matches!(row.on_invalid, OnInvalid::Closes)
+        };
+        let empty =
+            self.rows().filter(move |(_, row, is_set)| !is_set && restricts(row) && !self.is_set(row.name));
+        empty.map(move |(key, row, _)| {
+            let message = format!(
+                "The value is empty, so the default applies ({}): set it, or remove the annotation.",
+                row.default
+            );
+            self.warning(key, super::misplaced::EMPTY, message)
+        })
+    }
+
+    /// Annotations that lack the one that they belong to.
+    pub fn incomplete(self) -> impl Iterator<Item = Diagnostic> {
+        self.rows().filter(|(.., is_set)| *is_set).filter_map(move |(key, row, _)| {
+            let message = match row.access? {
+                Access::GuardWith(other) if !self.is_set(other) => format!(
+                    "{} is enforced without {other}, but ingress-nginx would ignore it: set {other}, for example to {}.",
+                    row.name,
+                    row_named(other)?.example
+                ),
+                Access::OptionOf(guards) if !guards.iter().any(|name| self.is_set(name)) => format!(
+                    "{} has no effect without {}: set that, or remove the annotation.",
+                    row.name,
+                    guards.join(" or ")
+                ),
+                Access::Guard | Access::GuardWith(_) | Access::OptionOf(_) => return None,
+            };
+            Some(self.warning(key, "IncompleteAnnotation", message))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

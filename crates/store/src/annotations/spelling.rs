@@ -1,0 +1,137 @@
+//! The access annotation that a key was probably meant to be.
+//!
+//! Ignoring a misspelled rule would allow more clients than its author wants. Names of a [`Family`] exist only in
+//! Portcullis, so no working manifest of another controller has them by mistake, and a near miss closes the routes.
+
+use std::sync::LazyLock;
+
+use super::{Annotation, KNOWN, NGINX_PREFIX, OWN_PREFIX, rows};
+use crate::near_misses::words::nearest;
+
+/// Limits the time for very long names.
+const MAX_COMPARED: usize = 64;
+
+/// The annotations whose names start alike, such as `jwt-*`.
+#[derive(Clone, Copy)]
+pub(super) struct Family {
+    /// The start of the names, in [`letters`].
+    stem: &'static str,
+    /// The cause of a closed route.
+    pub pattern: &'static str,
+}
+
+const FAMILIES: [Family; 4] = [
+    Family { stem: "apikey", pattern: "api-key-*" },
+    Family { stem: "fixedresponse", pattern: "fixed-response-*" },
+    Family { stem: "jwt", pattern: "jwt-*" },
+    Family { stem: "oidc", pattern: "oidc-*" },
+];
+
+struct Candidate {
+    letters: String,
+    row: &'static Annotation,
+    family: Option<Family>,
+}
+
+/// Guards, and all members of families.
+static CANDIDATES: LazyLock<Vec<Candidate>> = LazyLock::new(|| {
+    let candidate = |row: &'static Annotation| {
+        let letters = letters(row.name);
+        let family = FAMILIES.into_iter().find(|family| letters.starts_with(family.stem));
+        (row.is_guard() || family.is_some()).then_some(Candidate { letters, row, family })
+    };
+    rows().filter_map(candidate).collect()
+});
+
+/// Letters in lower case, and digits.
+fn letters(name: &str) -> String {
+    name.chars().filter(char::is_ascii_alphanumeric).map(|it| it.to_ascii_lowercase()).collect()
+}
+
+/// The name in a key that has `prefix` or [`OWN_PREFIX`].
+pub(super) fn read_name<'a>(key: &'a str, prefix: &str) -> Option<&'a str> {
+    key.split_once('/').filter(|(given, _)| *given == prefix || *given == OWN_PREFIX).map(|(_, name)| name)
+}
+
+/// Prefix and name, even if the slash between them is missing.
+pub(super) fn split<'a>(key: &'a str, prefix: &str) -> (&'a str, &'a str) {
+    let without_slash = |known: &str| {
+        let (start, rest) = key.split_at_checked(known.len())?;
+        let name = rest.trim_start_matches(|it: char| !it.is_ascii_alphanumeric());
+        start.eq_ignore_ascii_case(known).then_some((start, name))
+    };
+    key.rsplit_once('/')
+        .or_else(|| [prefix, OWN_PREFIX, NGINX_PREFIX].into_iter().find_map(without_slash))
+        .or_else(|| key.rsplit_once('.'))
+        .unwrap_or(("", key))
+}
+
+/// Whether `given` is a prefix of the gateway, a mistaken one or none, and not that of another program.
+pub(super) fn is_meant_as_prefix(given: &str, prefix: &str) -> bool {
+    let given = given.to_ascii_lowercase();
+    let resembles = |word: &str, known: &str| nearest(word, [known]).is_some();
+    // Many controllers have a prefix of this form.
+    if let Some(controller) = given.strip_suffix(".ingress.kubernetes.io") {
+        return given == prefix
+            || ["nginx", "portcullis"].iter().any(|it| controller.contains(it) || resembles(controller, it));
+    }
+    matches!(&*given, "" | "nginx" | "ingress.kubernetes.io")
+        || given.starts_with("portcullis")
+        || given.split('.').next().is_some_and(|label| resembles(label, "portcullis"))
+        || given.contains("nginx") && ["ingress", "kubernetes", "k8s"].iter().any(|it| given.contains(it))
+        || nearest(&given, [prefix, NGINX_PREFIX, OWN_PREFIX]).is_some()
+}
+
+/// The less the prefix resembles one of the gateway, the more the name must.
+fn candidate(key: &str, prefix: &str) -> Option<&'static Candidate> {
+    let (given, name) = split(key, prefix);
+    let name = Some(name).filter(|name| name.len() <= MAX_COMPARED)?;
+    let max_edits = match given {
+        _ if KNOWN.contains_key(name) => 0,
+        _ if [prefix, OWN_PREFIX, NGINX_PREFIX].contains(&given) => 2,
+        _ => usize::from(is_meant_as_prefix(given, prefix)),
+    };
+    let name = letters(name);
+    if max_edits == 0 {
+        return CANDIDATES.iter().find(|it| it.letters == name);
+    }
+    let similar = CANDIDATES.iter().filter(|it| it.letters.len().abs_diff(name.len()) <= max_edits);
+    let rated = similar.map(|it| (strsim::osa_distance(&name, &it.letters), it));
+    let near = rated.filter(|(edits, it)| *edits <= max_edits.min(it.letters.len() / 4));
+    near.min_by_key(|(edits, _)| *edits).map(|(_, it)| it)
+}
+
+/// The guard that `key` names or misspells, under any prefix.
+pub(super) fn guard(key: &str, prefix: &str) -> Option<&'static Annotation> {
+    candidate(key, prefix).map(|it| it.row).filter(|row| row.is_guard())
+}
+
+/// A key that closes the routes of its object.
+#[derive(Clone, Copy)]
+pub(super) struct NearMiss {
+    pub family: Family,
+    /// `None` if no name of the family is similar.
+    pub meant: Option<&'static str>,
+}
+
+/// `None` for a key that is read.
+pub(super) fn near_miss(key: &str, prefix: &str) -> Option<NearMiss> {
+    let of_row = || {
+        let Candidate { row, family, .. } = candidate(key, prefix)?;
+        Some(NearMiss { family: (*family)?, meant: Some(row.name) })
+    };
+    match read_name(key, prefix) {
+        Some(name) if KNOWN.contains_key(name) => None,
+        Some(name) => of_row().or_else(|| {
+            let name = letters(name);
+            let family = FAMILIES.into_iter().find(|family| name.contains(family.stem))?;
+            Some(NearMiss { family, meant: None })
+        }),
+        None => of_row().filter(|_| is_meant_as_prefix(split(key, prefix).0, prefix)),
+    }
+}
+
+/// Whether `key` is or resembles an annotation without which more requests would reach a backend.
+pub(crate) fn may_restrict(key: &str) -> bool {
+    guard(key, NGINX_PREFIX).is_some() || near_miss(key, NGINX_PREFIX).is_some()
+}
