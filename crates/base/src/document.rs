@@ -81,6 +81,23 @@ impl<'a> Element<'a> {
         }
     }
 
+    pub fn into_owned(self) -> Element<'static> {
+        match self {
+            Self::Null => Element::Null,
+            Self::Bool(value) => Element::Bool(value),
+            Self::Integer(value) => Element::Integer(value),
+            Self::Number(bits) => Element::Number(bits),
+            Self::String(text) => Element::String(text.into_owned().into()),
+            Self::List(items) => Element::List(items.into_iter().map(Self::into_owned).collect()),
+            Self::Map(entries) => Element::Map(
+                entries
+                    .into_iter()
+                    .map(|(key, value)| (key.into_owned().into(), value.into_owned()))
+                    .collect(),
+            ),
+        }
+    }
+
     /// Overwrites owned strings. The caller has to overwrite the borrowed ones.
     pub fn wipe(&mut self) {
         match self {

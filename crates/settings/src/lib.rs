@@ -28,6 +28,7 @@ pub mod snippets;
 pub mod traces;
 pub mod value;
 mod waypoint;
+pub mod yaml;
 
 pub use field::{ChangeCounts, Class, SettingChange};
 pub use schema::Settings;

@@ -9,8 +9,9 @@ mod plain;
 use std::path::Path;
 
 use portcullis_base::document::Element;
-use serde_saphyr::Error;
 use serde_saphyr::budget::BudgetBreach;
+use serde_saphyr::{Error, NonFiniteFloatPolicy};
+use zeroize::Zeroizing;
 
 pub use expansion::Expansion;
 use mistakes::{missing_separator, mistake_near};
@@ -45,17 +46,19 @@ pub fn documents_if<'a, G>(
 ) -> impl Iterator<Item = Document<'a>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let expansion = Expansion::default();
-    chunks(text).into_iter().filter(|(_, chunk)| !is_blank(chunk)).flat_map(move |(line, chunk)| {
-        let mut documents = Vec::new();
-        let Some(_guard) = guard(line, chunk) else { return documents };
-        if !(starts_like_json(chunk) && parse_json(line, chunk, &mut documents)) {
-            match plain::parse(chunk).map_or_else(|| parse_yaml(line, chunk, &expansion), Ok) {
-                Ok(Element::Null) => {}
-                content => documents.push(Document { line, content }),
+    chunks(text).into_iter().map(without_byte_order_mark).filter(|(_, chunk)| !is_blank(chunk)).flat_map(
+        move |(line, chunk)| {
+            let mut documents = Vec::new();
+            let Some(_guard) = guard(line, chunk) else { return documents };
+            if !(starts_like_json(chunk) && parse_json(line, chunk, &mut documents)) {
+                match plain::parse(chunk).map_or_else(|| parse_yaml(line, chunk, &expansion), Ok) {
+                    Ok(Element::Null) => {}
+                    content => documents.push(Document { line, content }),
+                }
             }
-        }
-        documents
-    })
+            documents
+        },
+    )
 }
 
 /// Splits at lines with `---` or `...`, which YAML does not allow inside a document, not even in a quoted or block
@@ -78,6 +81,13 @@ fn chunks(text: &str) -> Vec<(u64, &str)> {
     }
     chunks.push((start_line, text.get(start..).unwrap_or_default()));
     chunks
+}
+
+/// Files from Windows that were joined with `---` each start with one.
+fn without_byte_order_mark((line, chunk): (u64, &str)) -> (u64, &str) {
+    let rest =
+        chunk.strip_prefix("---").and_then(|rest| rest.strip_prefix("\r\n").or(rest.strip_prefix('\n')));
+    rest.and_then(|rest| rest.strip_prefix('\u{feff}')).map_or((line, chunk), |rest| (line + 1, rest))
 }
 
 fn is_marker(line: &str, marker: &str) -> bool {
@@ -123,10 +133,47 @@ fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) 
 }
 
 fn parse_yaml<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Result<Element<'a>, ManifestError> {
-    let mut options = expansion.options(chunk.as_bytes());
+    let mut error = match parse_element(chunk, expansion) {
+        Ok(element) => return Ok(element),
+        Err(error) => error,
+    };
+    // Unlike YAML, kubectl accepts a comment directly after a quote or a bracket.
+    let mut text = Zeroizing::new(String::new());
+    for _ in 0..MAX_REPARSED / chunk.len().max(MAX_REPARSED / MAX_JOINED_COMMENTS) {
+        let Some(spaced) = with_spaced_comment(if text.is_empty() { chunk } else { &text }, &error) else {
+            break;
+        };
+        text = spaced.into();
+        match parse_element(&text, expansion) {
+            Ok(element) => return Ok(element.into_owned()),
+            Err(next) => error = next,
+        }
+    }
+    Err(fault(line, chunk, &error))
+}
+
+/// Limits for one document, which is parsed again for each such comment. The second one is in bytes.
+const MAX_JOINED_COMMENTS: usize = 32;
+const MAX_REPARSED: usize = 1 << 20;
+
+fn parse_element<'a>(text: &'a str, expansion: &Expansion) -> Result<Element<'a>, Error> {
+    let mut options = expansion.options(text.as_bytes());
     // A snippet would quote the text.
     options.with_snippet = false;
-    serde_saphyr::from_str_with_options(chunk, options).map_err(|error| fault(line, chunk, &error))
+    // A commit hash such as `12e4567` then only affects its own field.
+    options.non_finite_float_policy = NonFiniteFloatPolicy::PassThrough;
+    serde_saphyr::from_str_with_options(text, options)
+}
+
+/// `None` unless the error is at a `#` that follows a quote or a bracket.
+fn with_spaced_comment(text: &str, error: &Error) -> Option<String> {
+    let location = error.location()?;
+    let [line, column] =
+        [location.line(), location.column()].map(|it| usize::try_from(it).ok()?.checked_sub(1));
+    let start: usize = text.split_inclusive('\n').take(line?).map(str::len).sum();
+    let (offset, _) = text.get(start..)?.char_indices().nth(column?)?;
+    let (before, after) = text.split_at_checked(start + offset)?;
+    (before.ends_with(['"', '\'', ']', '}']) && after.starts_with('#')).then(|| [before, " ", after].concat())
 }
 
 /// Panics if the fast parser accepts a document for which the complete one has another result.
@@ -167,7 +214,6 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
         | Error::AliasReplayLimitExceeded { .. }
         | Error::AliasExpansionLimitExceeded { .. }
         | Error::AliasReplayCounterOverflow { .. } => ("TooComplex", expansion::TOO_LARGE),
-        Error::NonFiniteFloat { .. } => ("InvalidYaml", "a number is infinite or not a number"),
         _ => match mistake_near(chunk, within) {
             Some((line, problem)) => {
                 return ManifestError { line: first + line - 1, reason: "InvalidYaml", problem };
@@ -181,6 +227,32 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_number_of_comments_is_skipped() {
+        // The second value is not for the fast parser.
+        for value in ["x", "x y"] {
+            let text = format!("a:\n{}- {value}\n", "# note\n".repeat(5000));
+            let document = documents(&text).next().unwrap().content.ok().unwrap();
+            assert_eq!(document.items_at(["a"])[0].text_at([]), Some(value));
+        }
+    }
+
+    #[test]
+    fn what_kubectl_reads_is_read() {
+        let read = |text: &str| -> Vec<_> {
+            documents(text)
+                .map(|it| it.content.ok().and_then(|it| it.get_str("a").map(str::to_owned)))
+                .collect()
+        };
+        let joined = |count| (0..count).map(|at| format!("k{at}: [é]# note\n")).collect::<String>();
+        for text in
+            ["a: 'x'# note\n", "---\r\n\u{feff}a: x\r\n", "a: x\ncommit: 12e4567\n", &(joined(32) + "a: x")]
+        {
+            assert_eq!(read(text), [Some("x".into())], "{text}");
+        }
+        assert_eq!(read(&(joined(33) + "a: x")), [None]);
+    }
 
     #[test]
     fn invisible_and_copied_mistakes_are_named() {

@@ -123,7 +123,9 @@ impl RotateArgs {
         let before = match portcullis_base::text::read_to_string(file) {
             Ok(text) => {
                 // By way of JSON: a YAML decoder for this type takes long to compile.
-                let json: serde_json::Value = serde_saphyr::from_str(&text).unwrap_or_default();
+                let json: serde_json::Value =
+                    serde_saphyr::from_str_with_options(&text, portcullis_settings::yaml::options())
+                        .unwrap_or_default();
                 let secret: Option<Secret> = serde_json::from_str(&json.to_string()).ok();
                 let named = secret.filter(|secret| {
                     let namespace = secret.metadata.namespace.as_deref().unwrap_or("default");

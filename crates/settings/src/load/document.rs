@@ -44,12 +44,9 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Document, LoadError> {
 }
 
 fn read<T: DeserializeOwned>(file: &Path, text: &str) -> Result<T, LoadError> {
-    let options = serde_saphyr::options! {
-        strict_booleans: true,
-        leading_zero_numbers_as_strings: true,
-        underscored_numbers_as_strings: true,
-        with_snippet: false,
-    };
+    let mut options = crate::yaml::options();
+    (options.strict_booleans, options.with_snippet) = (true, false);
+    (options.leading_zero_numbers_as_strings, options.underscored_numbers_as_strings) = (true, true);
     serde_saphyr::from_str_with_options(text, options).map_err(|error| {
         let line = error.location().map_or(0, |location| location.line());
         let message = error.render_with_formatter(&UserMessageFormatter);
@@ -95,5 +92,17 @@ impl<'de> Visitor<'de> for EntriesVisitor {
             entries.push(SettingEntry { line: key.referenced.line(), key: key.value, value });
         }
         Ok(Entries(entries))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_and_aliases_can_be_many() {
+        let aliases: String = (0..200).map(|number| format!("key{number}: *same\n")).collect();
+        let text = format!("list:\n{}- &same a\n{aliases}", "# note\n".repeat(400));
+        assert_eq!(parse(Path::new("settings.yaml"), &text).map(|it| it.entries.len()).ok(), Some(201));
     }
 }

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use serde_saphyr::{Budget, Options};
+use serde_saphyr::Options;
 
 const MAX_VALUES: usize = 250_000;
 const MAX_BYTES: usize = 4 << 20;
@@ -35,7 +35,8 @@ impl Expansion {
         // An escape such as `\L` takes two bytes and stands for three.
         let written = Size { values: written_values(text), bytes: 2 * text.len() };
         let (total, before) = (self.0.clone(), self.0.get());
-        let mut budget = Budget::default();
+        let mut options = portcullis_settings::yaml::options();
+        let budget = options.budget.get_or_insert_default();
         budget.max_nodes = written.values + MAX_VALUES.saturating_sub(before.values);
         budget.max_total_scalar_bytes = written.bytes + MAX_BYTES.saturating_sub(before.bytes);
         budget.max_depth = MAX_DEPTH;
@@ -45,10 +46,6 @@ impl Expansion {
         (budget.max_events, budget.max_documents) = (usize::MAX, usize::MAX);
         (budget.max_aliases, budget.max_anchors, budget.max_merge_keys) =
             (usize::MAX, usize::MAX, usize::MAX);
-        budget.enforce_alias_anchor_ratio = false;
-
-        let mut options = Options::default();
-        options.budget = Some(budget);
         options.alias_limits.max_total_replayed_events = usize::MAX;
         options.with_budget_report(move |report| {
             let values = report.nodes.max(report.recorded_anchor_events / 2);

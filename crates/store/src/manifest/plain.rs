@@ -17,8 +17,6 @@ const MAX_DEPTH: usize = 24;
 const MAX_ENTRIES: usize = 64;
 /// YAML limits keys to 1,024 characters.
 const MAX_KEY: usize = 512;
-/// The complete parser limits consecutive comments.
-const MAX_COMMENTS: usize = 16;
 /// Words that are not strings in some version of YAML, in any case.
 const RESERVED: [&str; 12] =
     ["true", "false", "yes", "no", "on", "off", "y", "n", "null", "nan", "inf", "infinity"];
@@ -32,12 +30,12 @@ pub(super) fn parse(text: &str) -> Option<Element<'_>> {
         return None;
     }
     let start = if text.starts_with("---\n") { 4 } else { 0 };
-    let mut parser = Parser { text, at: start, line_start: start, values: 1, comments: 0 };
+    let mut parser = Parser { text, at: start, line_start: start, values: 1 };
     parser.skip_blank();
     let document = parser.mapping(0)?;
     // Denser documents count against the limit for the growth of their file.
     let is_sparse = parser.values <= text.len() / BYTES_PER_VALUE;
-    (parser.peek().is_none() && is_sparse && parser.comments <= MAX_COMMENTS).then_some(document)
+    (parser.peek().is_none() && is_sparse).then_some(document)
 }
 
 /// Block collections start and end at the first character of a line's content.
@@ -46,7 +44,6 @@ struct Parser<'a> {
     at: usize,
     line_start: usize,
     values: usize,
-    comments: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -84,7 +81,6 @@ impl<'a> Parser<'a> {
             let start = self.at;
             self.skip_spaces();
             if self.peek() == Some(b'#') && (self.at > start || self.at == self.line_start) {
-                self.comments += 1;
                 self.at += self.rest().iter().take_while(|byte| **byte != b'\n').count();
             }
             if !self.eat(b'\n') {

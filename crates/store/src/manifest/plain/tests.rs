@@ -116,7 +116,6 @@ fn documents_near_a_limit_are_declined() {
         (0..30).map(|depth| format!("{}key:\n", " ".repeat(depth))).collect(),
         (0..70).map(|number| format!("key{number}: value\n")).collect(),
         format!("{}: a", "k".repeat(1025)),
-        format!("{}{padding}", "#\n".repeat(17)),
         padding.repeat(2),
     ] {
         assert!(parse(&text).is_none(), "{text}");
