@@ -5,6 +5,7 @@
 
 mod access;
 pub mod client;
+mod damage;
 mod isolation;
 pub mod objects;
 mod paths;

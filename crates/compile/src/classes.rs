@@ -105,5 +105,5 @@ impl<'a> Classes<'a> {
 /// Other names may be those of a second gateway that reads the same folder.
 fn is_copied_or_misspelled(class: &str, ours: &str) -> bool {
     const OF_EXAMPLES: [&str; 7] = ["alb", "contour", "haproxy", "istio", "kong", "nginx", "traefik"];
-    OF_EXAMPLES.contains(&class) || nearest(class, [ours]).is_some()
+    class.is_empty() || OF_EXAMPLES.contains(&class) || nearest(class, [ours]).is_some()
 }

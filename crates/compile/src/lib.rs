@@ -229,8 +229,9 @@ pub fn compile(
         next.compile_trace_options(store, name);
     }
     for key in &changes.refusals {
-        next.report
-            .set(Subject::Refusal(ObjectRef::new(key.0, &key.1)), store.refusal(key).into_iter().collect());
+        let removed = store.removed_guard(key).filter(|_| previous.gateways.has_parent(key));
+        let found = store.refusal(key).into_iter().chain(removed);
+        next.report.set(Subject::Refusal(ObjectRef::new(key.0, &key.1)), found.collect());
     }
     next.report_misplaced(store, changes, &scope);
     // Before hosts and TCP services, which share the keys of clusters.
@@ -322,7 +323,8 @@ impl Compiled {
                     if set.is_canary() { Vec::new() } else { contents::diagnose(set, store, settings) };
                 let passthrough = hosts::passthrough::diagnose(set, settings);
                 let traces = traces::diagnose(set, settings);
-                let refusal = store.refusal(&(Kind::Ingress, name.clone()));
+                let key = (Kind::Ingress, name.clone());
+                let refusal = store.refusal(&key).or_else(|| store.removed_guard(&key));
                 set.diagnostics
                     .iter()
                     .cloned()

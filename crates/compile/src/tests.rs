@@ -6,6 +6,7 @@ mod budgets;
 mod canaries;
 mod certificates;
 mod client_auth;
+mod failures;
 mod gateway_advice;
 mod gateway_auth;
 mod gateway_fields;
@@ -216,7 +217,8 @@ impl World {
             lines.push(format!("certificates {pattern} {serials:?}"));
         }
         lines.sort();
-        lines.extend(self.diagnostics());
+        // That warning is about the history.
+        lines.extend(self.diagnostics().into_iter().filter(|it| !it.ends_with("(GuardRemoved)")));
         lines
     }
 }

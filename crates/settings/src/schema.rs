@@ -190,8 +190,8 @@ settings! {
     /// cluster, the data of the CA. Without it, `local-ca` and ACME use `~/.local/share/portcullis`.
     state_dir: Option<PathBuf> = None,
         Restart("the state directory is read only at startup"), None, "/var/lib/portcullis";
-    /// Stores objects, including Secrets with private keys, in `state-dir`, so that the gateway can start while the
-    /// API server is unavailable. Only for the Kubernetes source.
+    /// Stores objects in `state-dir`. In a cluster they include Secrets with private keys, so that the gateway can start
+    /// while the API server is unavailable. For a folder they are the last good manifests, without Secrets.
     keep_objects: bool = true,
         Restart("sources are started with the process"), None, "false";
     /// What happens if a restart-requiring setting changes: `automatic` starts a new generation, `manual` waits for

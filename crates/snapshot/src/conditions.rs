@@ -2,7 +2,6 @@
 //! path. They are charged to the [`work`] allowance.
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, Method};
@@ -28,7 +27,7 @@ pub enum ValueMatch {
     Exact(Box<str>),
     /// Anchored at both ends.
     Pattern(BoundedRegex),
-    /// Replaces a pattern of a refused object.
+    /// Replaces a pattern of a refused object, or an invalid one.
     Any,
 }
 
@@ -60,11 +59,6 @@ impl Head<'_> {
 impl Conditions {
     pub fn is_empty(&self) -> bool {
         self.method.is_none() && self.headers.is_empty() && self.query.is_empty()
-    }
-
-    /// Sort key: more specific conditions first.
-    pub fn order(&self) -> impl Ord + use<> {
-        Reverse((self.method.is_some(), self.headers.len(), self.query.len()))
     }
 
     pub fn hold<'a>(&self, request: impl Into<Head<'a>>) -> bool {

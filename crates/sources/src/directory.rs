@@ -4,6 +4,7 @@
 //! that a burst causes few batches. Every 30 seconds it checks the metadata of files, because some changes have no event.
 //! Invalid files, unreadable folders and missing roots keep their last good objects.
 
+mod cache;
 mod claims;
 pub mod content;
 mod diagnostics;
@@ -73,13 +74,16 @@ impl Directory {
     }
 
     /// Sends all objects, then their changes, until the receiver is dropped. The objects of `outdated` files stay in
-    /// use until these files are valid again.
-    pub async fn run(self, outdated: Vec<LastGood>, batches: Sender<Batch>) {
+    /// use until these files are valid again. `cache` is the folder in which last good manifests outlive the process.
+    pub async fn run(self, outdated: Vec<LastGood>, cache: Option<PathBuf>, batches: Sender<Batch>) {
         // Events carry absolute paths.
         let roots = self.roots.iter().map(|root| absolute(root)).collect();
         let mut tree = Tree::new(roots, &self.pem_namespace);
         let outlet = batches.clone();
         tree = blocking(tree, move |tree| {
+            if let Some(folder) = cache {
+                tree.use_cache(folder);
+            }
             tree.restore(&outdated, Instant::now());
             tree.scan_in_pieces(Instant::now(), |tree| {
                 if let Some(batch) = tree.take_batch() {

@@ -22,6 +22,7 @@ pub fn dns_response(bytes: &[u8]) {
 pub fn manifests(bytes: &[u8]) {
     // As after a crash of the parser.
     refusals::stand_ins_of_text(&String::from_utf8_lossy(bytes), true);
+    refusals::salvage_text(&String::from_utf8_lossy(bytes));
     for defined in decode_manifest(bytes, &RandomState::new()).objects {
         if let Object::ReadyPolicy(ReadyPolicy { policy, .. }) = defined.object {
             let written = policy_document::to_value(&policy);

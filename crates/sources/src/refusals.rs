@@ -1,6 +1,9 @@
-//! Decoding under a [crash mark](portcullis_base::crash_marks), and the result for an object that is refused.
+//! Decoding under a [crash mark](portcullis_base::crash_marks), and the stand-ins for objects that are refused or
+//! unreadable.
 
+mod lenient;
 mod outline;
+mod salvage;
 mod stand_in;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -14,12 +17,13 @@ use portcullis_store::budget::OVER_BUDGET;
 use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, ObjectName, entries};
 use serde::Deserialize;
 use serde_json::Value;
+use zeroize::Zeroizing;
 
 pub(crate) struct Refused {
     /// `None` if the object is too large to be decoded.
     pub refusal: Option<Refusal>,
     pub diagnostic: Diagnostic,
-    /// Closes what the object covers, unless there is a last good version.
+    /// Closes what the object covers, unless the last good version can stay.
     pub stand_in: Option<Object>,
 }
 
@@ -116,6 +120,59 @@ pub(crate) fn stand_ins_of_text(text: &str, has_crashed: bool) -> Vec<Object> {
         if hosts.is_empty() { Some(object) } else { stand_in::with_hosts(object, hosts) }
     });
     documents.into_iter().filter_map(|(kind, document)| of_document(kind, &document)).chain(ingress).collect()
+}
+
+/// The stand-in for an unreadable object.
+pub(crate) enum Salvaged {
+    Named(Object),
+    Unnamed(Unnamed),
+}
+
+/// An object whose name or namespace cannot be read.
+pub(crate) struct Unnamed {
+    pub kind: Kind,
+    document: Value,
+}
+
+impl Unnamed {
+    /// Without `namespace`, it has its own or the default one.
+    pub fn named(mut self, namespace: Option<&str>, name: &str) -> Option<Object> {
+        let metadata = self.document.get_mut("metadata")?.as_object_mut()?;
+        metadata.insert("name".into(), name.into());
+        metadata.extend(namespace.map(|namespace| ("namespace".into(), namespace.into())));
+        stand_in(self.kind, &Element::deserialize(&self.document).ok()?)
+    }
+}
+
+/// The stand-ins for a document that is not valid YAML or JSON.
+pub(crate) fn salvage_text(text: &str) -> Vec<Salvaged> {
+    let mut all = Vec::new();
+    let is_complete = salvage::objects(text, &mut |kind, document| {
+        if document["metadata"]["name"].is_null() {
+            all.push(Salvaged::Unnamed(Unnamed { kind, document }));
+        } else if let Ok(element) = Element::deserialize(&document) {
+            all.extend(stand_in(kind, &element).map(Salvaged::Named));
+        }
+    });
+    if !is_complete {
+        all.extend(stand_ins_of_text(text, false).into_iter().map(Salvaged::Named));
+    }
+    all
+}
+
+/// The stand-ins for a document that is parsed, but cannot be used. `implied` is its type if it has none.
+pub(crate) fn salvage(element: &Element<'_>, implied: Option<(&str, &str)>) -> Vec<Salvaged> {
+    let api_version = element.get_str("apiVersion").or(implied.map(|it| it.0));
+    let kind = element.get_str("kind").or(implied.map(|it| it.1)).filter(|kind| !kind.is_empty());
+    if kind.is_some_and(|kind| salvage::intended(api_version.unwrap_or_default(), kind).is_none()) {
+        return Vec::new();
+    }
+    // It may be a Secret without its kind.
+    let text = Zeroizing::new(serde_json::to_string(element).unwrap_or_default());
+    match (element.get("kind"), kind, text.strip_prefix('{')) {
+        (None, Some(kind), Some(rest)) => salvage_text(&format!("{{\"kind\":{},{rest}", Value::from(kind))),
+        _ => salvage_text(&text),
+    }
 }
 
 fn stand_in(kind: Kind, element: &Element<'_>) -> Option<Object> {

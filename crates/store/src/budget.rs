@@ -1,7 +1,8 @@
 //! Budgets of an object, a namespace and a file, and the refusal of objects.
 //!
-//! Each [`Measure`] is known before the work that it stands for is done. A refused object keeps its last good version.
-//! Without one it is [`closed`], so that its requests do not reach a route with less protection.
+//! Each [`Measure`] is known before the work that it stands for is done. A refused object keeps its last good version,
+//! unless it names a guard that this lacks. Otherwise it is [`closed`], so that its requests do not reach a route with
+//! less protection.
 //!
 //! Within a namespace, a version in use is never displaced. Versions that need more than their predecessor wait for
 //! the end of the batch, and are then admitted by age. Those that do not fit are tried again when room is freed.
@@ -10,9 +11,12 @@ mod closed;
 mod cost;
 mod files;
 mod ledger;
+mod parents;
+mod protection;
 mod routes;
 mod version;
 
+use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 
 pub use self::closed::all_paths as closed_on_all_paths;
@@ -30,6 +34,23 @@ use crate::routes::gateway::ObjectKey;
 /// Reason of the diagnostic about an object beyond a [`Limit`].
 pub const OVER_BUDGET: &str = "OverBudget";
 
+/// The only host of a stand-in whose hosts cannot be read. It can only close the last good version.
+pub const UNKNOWN_HOST: &str = "refused.invalid";
+
+/// Whether a stand-in has only the [`UNKNOWN_HOST`].
+pub fn has_unknown_hosts(stand_in: &Object) -> bool {
+    match stand_in {
+        Object::Ingress(it) => matches!(&*it.rules, [only] if only.host.as_deref() == Some(UNKNOWN_HOST)),
+        Object::GatewayRoute(it) => matches!(&*it.route.hosts, [only] if protection::is_unknown(only)),
+        _ => false,
+    }
+}
+
+/// Whether the store decides between a stand-in of this kind and the last good version.
+pub fn is_compared_with_last_good(kind: Kind) -> bool {
+    matches!(kind, Kind::Ingress | Kind::Gateway | Kind::ListenerSet) || kind.is_route()
+}
+
 /// Why the newest version of an object is not used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
@@ -40,30 +61,64 @@ pub struct Refusal {
 }
 
 impl Store {
-    /// Closes an Ingress or a route, unless it has a good version. Objects of other kinds must deny as they are.
+    /// Receives a stand-in. Those of other kinds than Ingresses, routes and their parents must deny as they are.
     pub(crate) fn put_closed(&mut self, object: Object) {
         let version = match object {
-            Object::Ingress(new) => {
-                self.shared_variables.forget(&new.metadata.name);
-                Version::Ingress(self.translate(&new).into())
-            }
+            Object::Ingress(new) => Version::Ingress(self.translate(&new).into()),
             Object::GatewayRoute(new) => Version::Route(new.route.into()),
+            Object::Gateway(_) | Object::ListenerSet(_) => return self.close_parent(object),
             other => return self.put(other),
         };
-        self.ledger.take_waiting(&version.key());
-        self.close(&version);
+        self.ledger.closing.insert(version.key(), version);
+    }
+
+    pub(crate) fn close_stand_ins(&mut self) {
+        if self.ledger.closing.is_empty() {
+            return;
+        }
+        for (key, mut stand_in) in std::mem::take(&mut self.ledger.closing) {
+            let _mark = mark(key.0, &key.1, Blame::Full);
+            if key.0 == Kind::Ingress {
+                self.shared_variables.forget(&key.1);
+            }
+            self.ledger.take_waiting(&key);
+            if let Some(last_good) = self.last_good(&key) {
+                stand_in.complete_from(&last_good);
+            }
+            self.close(&stand_in);
+            let refusal = self.ledger.displaced.contains_key(&key).then(|| Refusal {
+                reason: "GuardNotApplied",
+                field: "",
+                message: "The newest version cannot be used. Correct the error in the object or its file."
+                    .into(),
+            });
+            self.set_refusal(&key, refusal);
+        }
+        self.settle_with_variables();
     }
 
     /// The diagnostic about an object whose newest version is refused.
     pub fn refusal(&self, key: &ObjectKey) -> Option<Diagnostic> {
         let Refusal { reason, field, message } = self.ledger.refusal(key)?;
-        let consequence = match self.version(key) {
-            Some(version) if version.is_closed() => "The object is refused, and its requests get 503.",
-            Some(_) => "This version is refused, and the last good one stays in use.",
-            None => "This version is refused. The last good one stays in use, if there is one.",
+        let consequence = match (self.ledger.displaced.get(key), self.version(key)) {
+            (Some((_, guard)), _) => &format!("It adds or changes {guard}, so its requests get 503."),
+            (_, Some(version)) if version.is_closed() => "The object is refused, and its requests get 503.",
+            (_, Some(_)) => "This version is refused, and the last good one stays in use.",
+            (_, None) => "This version is refused. The last good one stays in use, if there is one.",
         };
         let message = format!("{message} {consequence}");
         Some(Diagnostic::new(Severity::Error, ObjectRef::new(key.0, &key.1), *field, reason, message))
+    }
+
+    /// The warning about a guard that the last change of an object has removed. A typo in a host or a path looks the
+    /// same.
+    pub fn removed_guard(&self, key: &ObjectKey) -> Option<Diagnostic> {
+        let guard = self.ledger.removed_guards.get(key).filter(|_| self.ledger.refusal(key).is_none())?;
+        let message = format!(
+            "The previous version had {guard}, and this one does not, so these requests may be served without it. If \
+             that is not intended, restore it. The warning ends with the next change of the object, or a restart."
+        );
+        Some(Diagnostic::new(Severity::Warning, ObjectRef::new(key.0, &key.1), "", "GuardRemoved", message))
     }
 
     /// The budget of the file of an object, if that has objects of several namespaces.
@@ -79,6 +134,8 @@ impl Store {
         if self.version(&key).is_some_and(|old| old == new) {
             return self.set_refusal(&key, None);
         }
+        let previous = self.last_good(&key).or_else(|| Some(waiting.as_ref()?.0.clone()));
+        self.set_removed_guard(&key, previous.and_then(|previous| previous.guard_removed_by(&new)));
         let cost = match waiting {
             Some((known, cost)) if known == new => return self.ledger.wait(known, cost),
             _ => new.measure(),
@@ -123,6 +180,7 @@ impl Store {
     /// For a deleted object.
     pub(crate) fn forget(&mut self, key: &ObjectKey) {
         self.ledger.forget(key);
+        self.set_removed_guard(key, None);
         self.set_refusal(key, None);
     }
 
@@ -131,6 +189,20 @@ impl Store {
             return;
         }
         self.ledger.set_refusal(key, refusal);
+        self.touch_diagnostics(key);
+    }
+
+    fn set_removed_guard(&mut self, key: &ObjectKey, guard: Option<String>) {
+        let before = match guard.clone() {
+            Some(guard) => self.ledger.removed_guards.insert(key.clone(), guard),
+            None => self.ledger.removed_guards.remove(key),
+        };
+        if before != guard {
+            self.touch_diagnostics(key);
+        }
+    }
+
+    fn touch_diagnostics(&mut self, key: &ObjectKey) {
         match key.0 {
             Kind::Ingress => self.changes.ingresses.insert(key.1.clone()),
             kind if kind.is_route() => self.changes.gateway_objects.insert(key.clone()),
@@ -141,21 +213,42 @@ impl Store {
     fn admit(&mut self, new: Version, cost: Cost) {
         let key = new.key();
         self.ledger.charge(&key, cost);
+        self.ledger.displaced.remove(&key);
         self.set_refusal(&key, None);
         self.install(new);
     }
 
-    /// Sets the closed form of `refused`, unless there is a good version.
+    /// Sets the last good version or the closed form of `refused`. The result does not depend on earlier refusals.
     fn close(&mut self, refused: &Version) {
-        let old = self.version(&refused.key());
-        if old.as_ref().is_some_and(|old| old.can_stand_in_for(refused)) {
-            return;
+        let key = refused.key();
+        let last_good = self.last_good(&key).filter(|old| !old.has_other_class_than(refused));
+        let before = self.ledger.displaced.remove(&key).map(|(_, guard)| guard);
+        let next = match last_good {
+            None if refused.has_unknown_hosts() => return,
+            None => {
+                self.ledger.charge(&key, Cost::default());
+                refused.closed()
+            }
+            Some(old) => match refused.guard_added_to(&old) {
+                None => old,
+                Some(guard) => {
+                    let closed = refused.closed_with(&old);
+                    if before.as_ref() != Some(&guard) {
+                        self.touch_diagnostics(&key);
+                    }
+                    self.ledger.displaced.insert(key.clone(), (old, guard));
+                    closed
+                }
+            },
+        };
+        if self.version(&key).is_none_or(|current| current != next) {
+            self.install(next);
         }
-        let closed = refused.closed();
-        if old.is_none_or(|old| old != closed) {
-            self.ledger.charge(&closed.key(), Cost::default());
-            self.install(closed);
-        }
+    }
+
+    fn last_good(&self, key: &ObjectKey) -> Option<Version> {
+        let displaced = self.ledger.displaced.get(key).map(|(version, _)| version.clone());
+        displaced.or_else(|| self.version(key).filter(|version| !version.is_closed()))
     }
 
     fn install(&mut self, mut version: Version) {

@@ -44,7 +44,7 @@ pub struct Changes {
     pub gateway_objects: HashSet<(Kind, ObjectName)>,
     /// Routes that share the budget of a changed file, or no longer do.
     pub routes_of_files: HashSet<(Kind, ObjectName)>,
-    /// Objects of other kinds than Ingresses and routes that are refused, or no longer are.
+    /// Objects of other kinds than Ingresses and routes that are refused or have lost a guard, or no longer.
     pub refusals: HashSet<(Kind, ObjectName)>,
     /// Gateways, ListenerSets, classes and Namespaces that have access annotations, or no longer do.
     pub misplaced: HashSet<(Kind, ObjectName)>,

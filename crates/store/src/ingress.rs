@@ -10,6 +10,7 @@ use portcullis_base::names::{HostPattern, shared_name};
 
 use super::objects::{self, Ingress, IngressPath, IngressRule, Kind, PathType};
 use crate::annotations::{self, AnnotationOptions};
+use crate::guard_annotations;
 use crate::routes::effects::{Effects, HostEffects};
 use crate::routes::references::{Reference, Use};
 use crate::routes::{
@@ -107,6 +108,7 @@ pub(crate) fn translate_with(
         index: RuleIndex::new(&hosts, default.as_ref()),
         hosts,
         default,
+        guards: guard_annotations::among(&metadata.annotations, &options.prefix, &effects),
         effects,
         host_effects,
         tls,

@@ -9,6 +9,7 @@ mod changes;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod gateways;
+mod guard_annotations;
 mod index;
 pub mod ingress;
 pub mod manifest;
@@ -60,7 +61,7 @@ pub const REVOCATION_LISTS: &str = "ca-crl.pem";
 pub enum Event {
     /// The object is new or changed.
     Apply(Object),
-    /// Stands in for a version that a source has refused and reported. Its requests get 503.
+    /// Stands in for a version that a source has refused and reported: see [`budget`]. It follows the last good one.
     Close(Object),
     Delete(Kind, ObjectName),
     /// Precedes the changes of the objects of that file.
@@ -243,6 +244,7 @@ impl Store {
     /// read [`shared_variables`], only take effect now.
     pub fn take_changes(&mut self) -> Changes {
         self.settle_with_variables();
+        self.close_stand_ins();
         std::mem::take(&mut self.changes)
     }
 

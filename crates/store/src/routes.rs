@@ -6,6 +6,7 @@
 pub mod backend_host;
 pub mod effects;
 pub mod gateway;
+pub mod guards;
 mod index;
 pub mod oidc;
 pub mod path_patterns;
@@ -25,6 +26,7 @@ use portcullis_snapshot::hosts::REFUSED_OBJECT;
 use portcullis_snapshot::paths::patterns::PathPattern;
 
 use effects::{Effects, HostEffects};
+use guards::NamedGuard;
 pub use index::{RuleIndex, is_challenge, only_challenges};
 use path_patterns::PathPatterns;
 pub use references::Reference;
@@ -46,6 +48,8 @@ pub struct RouteSet {
     /// Options that apply to all rules of the object.
     pub effects: Arc<Effects>,
     pub host_effects: Arc<HostEffects>,
+    /// Those among its annotations.
+    pub guards: Box<[NamedGuard]>,
     pub tls: TlsBindings,
     /// Objects that this one refers to, except the Services of its rules. Sorted.
     pub references: Box<[Reference]>,

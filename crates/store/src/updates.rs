@@ -25,7 +25,9 @@ use crate::routes::{Class, Reference, RouteSet};
 impl Store {
     pub(super) fn put(&mut self, object: Object) {
         let (kind, name) = (object.kind(), object.metadata().name.clone());
-        if kind != Kind::Ingress && !kind.is_route() {
+        if kind == Kind::Ingress || kind.is_route() {
+            self.ledger.closing.remove(&(kind, name.clone()));
+        } else {
             self.set_refusal(&(kind, name.clone()), None);
         }
         // Often only the status changed, which the store does not keep.
@@ -49,11 +51,10 @@ impl Store {
             Object::UnreadablePolicy(_, _) => {
                 self.changes.policies |= self.authorization_policies.put_unreadable(name);
             }
-            Object::BackendTlsPolicy(_)
-            | Object::Gateway(_)
-            | Object::GatewayClass(_)
-            | Object::ListenerSet(_)
-            | Object::ReferenceGrant(_) => self.gateways.put(object, &mut self.changes),
+            Object::Gateway(_) | Object::ListenerSet(_) => self.put_parent(object),
+            Object::BackendTlsPolicy(_) | Object::GatewayClass(_) | Object::ReferenceGrant(_) => {
+                self.gateways.put(object, &mut self.changes)
+            }
             Object::Pod(new) => self.set_pod(&name, Some(new.into())),
             Object::ConfigMap(new) => self.set_config_map(&name, Some(new.into())),
             Object::IngressClass(new) => self.set_ingress_class(&name, Some(new.into())),

@@ -87,7 +87,10 @@ impl World {
             lines.push(format!("{host} {found:?}"));
         }
         lines.sort();
-        lines.extend(self.compiled.report.all().map(ToString::to_string));
+        // That warning is about the history.
+        lines.extend(
+            self.compiled.report.all().filter(|it| it.reason != "GuardRemoved").map(ToString::to_string),
+        );
         lines.push(format!("{:?}", self.compiled.gateway_assessments()));
         lines
     }

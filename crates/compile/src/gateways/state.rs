@@ -112,6 +112,11 @@ pub(super) struct Dirty {
 }
 
 impl GatewayState {
+    /// Whether a Gateway or ListenerSet is served.
+    pub(crate) fn has_parent(&self, key: &ObjectKey) -> bool {
+        self.parents.contains_key(key)
+    }
+
     /// Whether a route is attached to a listener for this host.
     pub fn has_host(&self, host: &HostPattern) -> bool {
         self.hosts.contains_key(host)

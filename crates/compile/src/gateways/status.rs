@@ -118,7 +118,7 @@ impl Compiled {
         {
             diagnostics.extend(about_route(&object, assessment));
             diagnostics.extend(self.about_annotations(store, route));
-            diagnostics.extend(store.refusal(key));
+            diagnostics.extend(store.refusal(key).or_else(|| store.removed_guard(key)));
         } else if !self.snapshot.settings.source.capabilities().shared {
             diagnostics.extend(route.and_then(|route| self.without_parent(&object, route)));
         }

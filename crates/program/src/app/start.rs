@@ -19,6 +19,9 @@ use tokio::sync::mpsc;
 use super::workload_ca::WorkloadCa;
 use super::{Cluster, Control, api_addresses, config_map};
 
+/// In the state directory.
+pub(super) const MANIFEST_CACHE: &str = "last-good-manifests";
+
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
     "no manifests: name a folder, as in portcullis serve DIR, or use --source kubernetes in a cluster. For one site without \
@@ -65,7 +68,8 @@ impl Control {
                 let mut roots = self.settings.manifests.clone();
                 roots.extend(self.ca.iter().flat_map(WorkloadCa::source_folders));
                 let source = Directory { roots, pem_namespace: self.settings.pem_namespace.clone() };
-                let followed = source.run(self.handover.successor_state.manifests(), batches);
+                let followed =
+                    source.run(self.handover.successor_state.manifests(), self.manifest_cache(), batches);
                 self.source_task = Some(tokio::task::spawn_local(followed).abort_handle());
                 // Manifests do not contain the readiness of endpoints.
                 tokio::task::spawn_local(health_checks::run(self.workers.shared.clone()));
@@ -83,6 +87,12 @@ impl Control {
             }
         }
         Ok(())
+    }
+
+    /// Directory of the last good manifests, if they are stored.
+    pub(super) fn manifest_cache(&self) -> Option<PathBuf> {
+        let kept = self.settings.keep_objects && self.settings.source == Source::Directory;
+        self.settings.state_dir.as_deref().filter(|_| kept).map(|folder| folder.join(MANIFEST_CACHE))
     }
 
     /// Directory of the on-disk cache, if enabled.

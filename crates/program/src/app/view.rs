@@ -13,11 +13,15 @@ use crate::supervisor::messages::Status;
 impl Control {
     pub(super) fn publish_generations(&mut self, status: Status) {
         if status.generations.len() == 1
-            && self.object_cache().is_none()
             && let Some(state_dir) = &self.settings.state_dir
         {
             // No other generation uses the on-disk cache now.
-            kubernetes::delete_cache(&config_map::object_cache_folder(state_dir));
+            if self.object_cache().is_none() {
+                kubernetes::delete_cache(&config_map::object_cache_folder(state_dir));
+            }
+            if self.manifest_cache().is_none() {
+                kubernetes::delete_cache(&state_dir.join(super::start::MANIFEST_CACHE));
+            }
         }
         self.admin.view.send_modify(|view| {
             let mut next = View::clone(view);

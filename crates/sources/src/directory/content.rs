@@ -15,12 +15,14 @@ use portcullis_store::objects::{
     Decoded, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields, ReadyPolicy, Secret,
     Unknown,
 };
+use zeroize::Zeroizing;
 
 use super::diagnostics::{Capped, MAX_PER_FILE, file_error};
 use super::endpoints;
 use super::read::{Contents, ReadError};
 use super::unit::Unit;
-use crate::{foreign_policies, refusals};
+use crate::foreign_policies;
+use crate::refusals::{self, Salvaged, Unnamed};
 
 /// The decoded files of one unit.
 #[derive(Default)]
@@ -33,8 +35,10 @@ pub struct Content {
     pub broken: bool,
     /// Parts that an earlier generation died of. They count as invalid.
     pub refusals: Vec<Refusal>,
-    /// Replacements for refused objects that have no last good version.
+    /// Replacements for refused and unreadable objects.
     pub stand_ins: Vec<Defined>,
+    /// Those whose name is unreadable, each with the digest of its document.
+    pub(crate) unnamed: Vec<(Unnamed, u64)>,
     /// Size of a manifest.
     pub bytes: usize,
     /// The file has only white space, as after a writer truncated it.
@@ -80,8 +84,7 @@ pub fn decode(unit: &Unit, contents: &Contents, namespace: &Arc<str>, hasher: &i
             let mut content = decode_manifest(&contents[0], hasher);
             let defines_more = content.objects.iter().any(|it| it.object.kind() != Kind::Secret);
             if defines_more && !content.broken {
-                let text = std::str::from_utf8(&contents[0]).ok();
-                content.text = text.map(|text| Arc::new(text.to_owned().into()));
+                content.text = Some(Arc::new(String::from_utf8_lossy(&contents[0]).into_owned().into()));
             }
             content
         }
@@ -131,18 +134,29 @@ pub fn unread(unit: &Unit, error: &ReadError, namespace: &Arc<str>) -> Diagnosti
 }
 
 pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
-    let text = match std::str::from_utf8(bytes) {
-        Ok(text) => text,
-        Err(error) => {
-            let valid = bytes.get(..error.valid_up_to()).unwrap_or_default();
-            let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-            let message = format!("line {line}: the text is not UTF-8");
-            let diagnostics = vec![file_error("NotUtf8", message)];
-            return Content { diagnostics, broken: true, ..Content::default() };
-        }
+    if let Ok(text) = std::str::from_utf8(bytes) {
+        return decode_text(text, hasher);
+    }
+    let text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
+    // Like kubectl, this accepts comments in another encoding.
+    let is_damaged = |line: &str| {
+        let before = line.split_once(char::REPLACEMENT_CHARACTER).map(|(before, _)| before);
+        before.is_some_and(|before| !before.starts_with('#') && !before.contains(" #"))
     };
+    let Some(line) = text.lines().position(is_damaged) else { return decode_text(&text, hasher) };
     let mut manifest = Manifest::new(hasher);
-    manifest.content.bytes = bytes.len();
+    let salvage = |_, text: &str| {
+        manifest.add_stand_ins(refusals::salvage_text(text), text);
+        None::<()>
+    };
+    documents_if(&text, salvage).for_each(drop);
+    manifest.reject("NotUtf8", format!("line {}: the text is not UTF-8", line + 1));
+    manifest.into_content()
+}
+
+fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
+    let mut manifest = Manifest::new(hasher);
+    manifest.content.bytes = text.len();
     manifest.content.empty = text.trim_start_matches('\u{feff}').trim().is_empty();
     let mut refused = Vec::new();
     let current = Cell::new("");
@@ -160,8 +174,8 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
                 manifest.refuse_outline(current.get(), None, file_error(fault.reason, fault.to_string()));
             }
             Err(fault) => {
-                manifest.content.broken = true;
-                manifest.diagnostics.push(file_error(fault.reason, fault.to_string()));
+                manifest.add_stand_ins(refusals::salvage_text(current.get()), current.get());
+                manifest.reject(fault.reason, fault.to_string());
             }
         }
     }
@@ -234,6 +248,21 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         self.content.stand_ins.extend(stand_ins.into_iter().map(|object| Defined { object, digest }));
     }
 
+    /// `document` is the text or the element that they were read from.
+    fn add_stand_ins(&mut self, stand_ins: Vec<Salvaged>, document: impl Hash) {
+        if stand_ins.is_empty() {
+            return;
+        }
+        self.content.broken = true;
+        let digest = self.hasher.hash_one(("refused", document));
+        for stand_in in stand_ins {
+            match stand_in {
+                Salvaged::Named(object) => self.content.stand_ins.push(Defined { object, digest }),
+                Salvaged::Unnamed(object) => self.content.unnamed.push((object, digest)),
+            }
+        }
+    }
+
     /// Decodes a document or a list item. `list` is the type of items without their own.
     fn decode(&mut self, line: u64, element: &Element<'_>, list: Option<(&str, &str)>, depth: usize) {
         if list.is_none() && ReadyPolicy::is_meant(element) {
@@ -246,6 +275,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                 Element::Map(_) => format!("line {line}: {}", near_misses::untyped(element)),
                 other => format!("line {line}: an object is expected here, not {}", other.shape()),
             };
+            self.add_stand_ins(refusals::salvage(element, list), element);
             return self.reject("NotAnObject", message);
         };
         match (kind.strip_suffix("List"), element.get("items")) {
@@ -285,6 +315,9 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                 return self.refuse(refused.refusal, refused.diagnostic, refused.stand_in, digest);
             }
         };
+        if !matches!(decoded, Decoded::Object(_)) {
+            self.add_stand_ins(refusals::salvage(element, Some((api_version, kind))), element);
+        }
         if let Decoded::Unknown(_) = decoded
             && let Some(warning) = foreign_policies::unenforced(api_version, kind, element)
         {

@@ -50,7 +50,7 @@ impl Fixture {
         prepare(folder.path());
         let (sender, batches) = mpsc::channel(4);
         let source = Directory { roots: vec![folder.path().join(root)], pem_namespace: "pem".into() };
-        tokio::spawn(source.run(Vec::new(), sender));
+        tokio::spawn(source.run(Vec::new(), None, sender));
         let mut fixture = Self {
             folder,
             batches,
@@ -71,17 +71,15 @@ impl Fixture {
             self.log.push(match &event {
                 Event::Apply(object) => format!("apply {} {}", object.kind(), object.metadata().name),
                 Event::Delete(kind, name) => format!("delete {kind} {name}"),
+                Event::Close(object) => format!("close {} {}", object.kind(), object.metadata().name),
                 Event::File(_) => continue,
-                Event::Close(_)
-                | Event::Staple(_)
-                | Event::StapleGone(_)
-                | Event::Revocation(..)
-                | Event::Listening(..) => {
+                Event::Staple(_) | Event::StapleGone(_) | Event::Revocation(..) | Event::Listening(..) => {
                     unreachable!("not from a folder")
                 }
             });
             self.store.apply(event);
         }
+        self.store.take_changes();
         batch.origins.into_iter().for_each(|origin| self.origins.apply(origin));
         if let Some(health) = batch.health {
             self.health = health;

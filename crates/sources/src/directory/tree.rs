@@ -9,6 +9,7 @@ mod objects;
 mod pairing;
 mod parallel;
 mod rescan;
+mod restoring;
 #[cfg(test)]
 mod tests;
 
@@ -25,9 +26,9 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::text::SecretText;
 use portcullis_store::Event;
 use portcullis_store::objects::{Kind, ObjectName, Unknown};
-use zeroize::Zeroizing;
 
 use self::pairing::Read;
+use super::cache::ManifestCache;
 use super::claims::Claims;
 use super::content::{self, Content, SETTINGS_FILES};
 use super::diagnostics::{Reported, file_error};
@@ -39,8 +40,8 @@ use super::schedule::Schedule;
 use super::strays::misnamed;
 use super::unit::{Place, Unit, is_hidden, is_volume};
 use super::watch::{Touched, WatchError, Watcher};
+use crate::Health;
 use crate::origins::ObjectOrigin;
-use crate::{Health, LastGood};
 
 /// Files per batch in the first scan.
 const PIECE: usize = 500;
@@ -91,6 +92,7 @@ pub struct Tree {
     /// Only units that have some.
     refusals: AHashMap<Arc<Place>, Vec<Refusal>>,
     schedule: Schedule,
+    cache: Option<ManifestCache>,
     synced: bool,
     /// Whether a batch with `synced` was sent.
     announced: bool,
@@ -133,21 +135,6 @@ impl Tree {
         self.folders.has_watcher()
     }
 
-    /// Restores the last good manifests of the previous generation. Must be called before the first scan.
-    pub fn restore(&mut self, manifests: &[LastGood], now: Instant) {
-        for LastGood { path, text } in manifests {
-            let root = self.roots.over(path).next().or_else(|| self.roots.around(path));
-            let Some((root, unit)) = root.zip(Unit::of(path)) else { continue };
-            let contents = [text.as_bytes().to_vec().into(), Zeroizing::default()];
-            let content = content::decode(&unit, &contents, &self.namespace, &self.hasher);
-            let place = Arc::new(Place { root, unit });
-            self.take(&place, content, Stamps::default(), 0, now);
-            if let Some(known) = self.units.get_mut(&place) {
-                known.digest = None;
-            }
-        }
-    }
-
     /// Checks all files and reads the new and changed ones.
     pub fn scan(&mut self, now: Instant) {
         self.scan_in_pieces(now, |_| {});
@@ -162,6 +149,7 @@ impl Tree {
             self.check_all(&others, Check::IfChanged, now);
             piece(self);
         }
+        self.restore_unlisted(now);
         self.synced = true;
         self.follow_freed(now);
         self.plan_relist(now);
@@ -441,6 +429,12 @@ impl Tree {
     ) {
         if self.is_settings_file(&place.unit.path) {
             content.admit_settings();
+        }
+        let is_valid = !content.broken && !content.empty && place.unit.key.is_none();
+        let valid = is_valid.then(|| content.text.as_deref().map_or("", |text| &**text));
+        self.restore_cached(place, valid, now);
+        if let Some(cache) = self.cache.as_ref().filter(|_| is_valid) {
+            cache.set(&place.unit.path, content.text.clone());
         }
         let refusals = std::mem::take(&mut content.refusals);
         self.take(place, content, stamps, digest, now);

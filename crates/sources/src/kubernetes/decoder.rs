@@ -11,7 +11,8 @@ use super::aggregator::Delta;
 use super::cache::to_cached_json;
 use super::references::MAX_WATCHED;
 use super::statuses::object_status;
-use crate::{ObjectDiagnostics, refusals};
+use crate::ObjectDiagnostics;
+use crate::refusals::{self, Salvaged};
 
 pub(super) struct Decoder {
     pub kind: Kind,
@@ -48,12 +49,20 @@ impl Decoder {
                 delta.events.push(Event::Apply(decoded));
                 name
             }
-            // An unusable object is not deleted: its last good version stays in use.
+            // An unusable object is not deleted: its last good version may stay in use.
             Ok(Decoded::Unusable(..) | Decoded::Unknown(_)) => {
+                for stand_in in
+                    refusals::salvage(&object.document, Some((self.api_version, self.kind.as_str())))
+                {
+                    if let Salvaged::Named(stand_in) = stand_in
+                        && (stand_in.kind(), &stand_in.metadata().name) == (self.kind, &object.name)
+                    {
+                        delta.events.push(Event::Close(stand_in));
+                    }
+                }
                 delta.unusable.push(object.name.clone());
                 object.name.clone()
             }
-            // The last good version follows the stand-in, if the on-disk cache has one.
             Err(refused) => {
                 if self.has_status {
                     delta.statuses.push(object_status(

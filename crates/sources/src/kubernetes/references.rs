@@ -60,6 +60,12 @@ impl References {
 
     fn observe_one(&mut self, event: &Event) -> bool {
         match event {
+            // The last good version may stay in use.
+            Event::Close(object)
+                if self.by_object.contains_key(&(object.kind(), object.metadata().name.clone())) =>
+            {
+                false
+            }
             Event::Apply(Object::Ingress(ingress)) | Event::Close(Object::Ingress(ingress)) => {
                 let _mark = mark(Kind::Ingress, &ingress.metadata.name, Blame::Full);
                 let named = named_objects(ingress, &self.annotation_options);

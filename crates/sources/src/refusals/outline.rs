@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use portcullis_store::annotations::CLOSES_NAMESPACE;
+use portcullis_store::budget::UNKNOWN_HOST;
 use portcullis_store::objects::Kind;
 use serde_json::{Value, json};
 
-use super::stand_in::{MAX_PATHS, PLACEHOLDER};
+use super::stand_in::MAX_PATHS;
 
 const MAX_NAMESPACES: usize = 100_000;
 
@@ -56,7 +57,7 @@ pub(super) fn ingress(text: &str) -> Option<(Value, BTreeSet<Option<&str>>)> {
     };
     let rules: Vec<_> = if has_aliases || paths > MAX_PATHS {
         metadata["annotations"] = json!({ CLOSES_NAMESPACE: "true" });
-        hosts.first().map(|_| json!({ "host": PLACEHOLDER })).into_iter().collect()
+        hosts.first().map(|_| json!({ "host": UNKNOWN_HOST })).into_iter().collect()
     } else {
         hosts.clear();
         rules.iter().filter(|(_, paths)| !paths.is_empty()).map(rule).collect()

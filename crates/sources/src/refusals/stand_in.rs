@@ -1,5 +1,5 @@
 //! Replacements for refused objects: small documents that cover the same requests. The store closes
-//! Ingresses and routes; policies deny because of an invalid field.
+//! Ingresses, routes and listeners; policies deny because of an invalid field.
 //!
 //! Kinds whose absence already closes what depends on them have none.
 
@@ -7,21 +7,35 @@ use std::collections::{BTreeSet, HashSet};
 
 use portcullis_base::names::HostPattern;
 use portcullis_store::annotations::CLOSES_NAMESPACE;
+use portcullis_store::budget::UNKNOWN_HOST;
 use portcullis_store::objects::entries::MAX_PARENTS;
-use portcullis_store::objects::{Element, IngressRule, Kind, Object};
+use portcullis_store::objects::{Element, IngressRule, Kind, Object, is_subdomain};
+use portcullis_store::routes::guards::abbreviated;
 use serde_json::{Value, json};
 
 /// An object with more closes all paths of its namespace on its hosts.
 pub(super) const MAX_PATHS: usize = 10_000;
 pub(super) const MAX_ANNOTATIONS: usize = 1000;
+/// The Gateway API allows 64.
+const MAX_LISTENERS: usize = 1000;
+/// Of one rule, as in the Gateway API.
+const MAX_FILTERS: usize = 16;
 /// Limits for what is copied, in bytes.
 const MAX_TEXT: usize = 512;
 const MAX_PATH: usize = 4096;
 const MAX_FIELD: usize = 16 << 10;
-/// The only host of a document until [`with_hosts`] replaces it.
-pub(super) const PLACEHOLDER: &str = "refused.invalid";
-const INVALID: &str = "<refused>";
+pub(super) const INVALID: &str = "<refused>";
 const OPERATORS: [char; 12] = ['\\', '+', '*', '?', '(', ')', '|', '[', ']', '{', '^', '$'];
+
+pub(super) fn exists_for(kind: Kind) -> bool {
+    document(kind, &Element::Null).is_some()
+}
+
+/// A valid filter, with the Service by which it is compared with those of the last good version.
+pub(super) fn auth_filter(service: Option<&str>) -> Value {
+    let backend = json!({ "name": service.filter(|it| is_subdomain(it)).unwrap_or("refused"), "port": 80 });
+    json!({ "type": "ExternalAuth", "externalAuth": { "protocol": "HTTP", "backendRef": backend } })
+}
 
 pub(super) fn document(kind: Kind, object: &Element<'_>) -> Option<Value> {
     let field = |key| copy(object.at(["spec", key]));
@@ -39,9 +53,13 @@ pub(super) fn document(kind: Kind, object: &Element<'_>) -> Option<Value> {
         Kind::BackendTlsPolicy => json!({
             "targetRefs": field("targetRefs"), "validation": { "hostname": "refused.invalid" }, "refused": true,
         }),
+        Kind::Gateway => json!({
+            "gatewayClassName": field("gatewayClassName"), "addresses": field("addresses"), "tls": field("tls"),
+            "allowedListeners": field("allowedListeners"), "listeners": listeners(object),
+        }),
+        Kind::ListenerSet => json!({ "parentRef": field("parentRef"), "listeners": listeners(object) }),
         _ if kind.is_route() => json!({
             "parentRefs": parents(object), "hostnames": hostnames(object), "rules": route_rules(object),
-            "refused": true,
         }),
         _ => return None,
     };
@@ -79,6 +97,10 @@ fn annotations(object: &Element<'_>) -> Value {
     let Some(Element::Map(entries)) = object.at(["metadata", "annotations"]) else { return json!({}) };
     let value = |value: &Element<'_>| match value {
         Element::String(text) if text.len() <= MAX_TEXT => text.to_string(),
+        Element::String(text) => abbreviated(text),
+        Element::Null => String::new(),
+        Element::Bool(value) => value.to_string(),
+        Element::Integer(value) => value.to_string(),
         _ => INVALID.into(),
     };
     entries.iter().take(MAX_ANNOTATIONS).map(|(key, text)| (key.to_string(), value(text))).collect()
@@ -106,7 +128,8 @@ fn ingress(object: &Element<'_>) -> Value {
     let rules: Vec<_> = if has_few_paths(object) {
         rules.iter().map(|it| rule(it.get_str("host"), it.items_at(["http", "paths"]))).collect()
     } else {
-        vec![rule(Some(PLACEHOLDER), &[])]
+        // Until `with_hosts` replaces it.
+        vec![rule(Some(UNKNOWN_HOST), &[])]
     };
     json!({
         "ingressClassName": copy(object.at(["spec", "ingressClassName"])),
@@ -151,29 +174,58 @@ fn hostnames(route: &Element<'_>) -> Vec<Value> {
     route.items_at(["spec", "hostnames"]).iter().map(name).collect()
 }
 
+fn listeners(parent: &Element<'_>) -> Vec<Value> {
+    parent.items_at(["spec", "listeners"]).iter().take(MAX_LISTENERS).map(|it| copy(Some(it))).collect()
+}
+
 fn parents(route: &Element<'_>) -> Vec<Value> {
     let mut seen = HashSet::new();
     let distinct = route.items_at(["spec", "parentRefs"]).iter().filter(|parent| seen.insert(*parent));
     distinct.take(MAX_PARENTS).map(|parent| copy(Some(parent))).collect()
 }
 
-/// Without rules, the route closes all paths.
+/// A rule without matches closes all paths.
 fn route_rules(route: &Element<'_>) -> Vec<Value> {
     let rules = route.items_at(["spec", "rules"]);
-    if !has_few_paths(route) {
-        return Vec::new();
+    if rules.is_empty() || !has_few_paths(route) {
+        return vec![json!({})];
     }
-    let widened = |matched: &Element<'_>| {
-        let whole = copy(Some(matched));
-        let path = matched.text_at(["path", "value"]).unwrap_or("/");
-        match matched.text_at(["path", "type"]) {
-            Some(kind @ "RegularExpression") => {
-                json!({ "path": { "type": kind, "value": invalid_pattern(path) } })
-            }
-            _ if !whole.is_null() && !whole.to_string().contains("RegularExpression") => whole,
-            _ => json!({ "path": copy(matched.get("path")) }),
-        }
+    let rule = |rule: &Element<'_>| {
+        let is_guard = |it: &&Element<'_>| {
+            it.get("externalAuth").is_some()
+                || matches!(it.get_str("type"), Some("ExternalAuth" | "ExtensionRef"))
+        };
+        let guards = rule.items_at(["filters"]).iter().filter(is_guard).take(MAX_FILTERS);
+        json!({
+            "matches": rule.items_at(["matches"]).iter().map(without_automata).collect::<Value>(),
+            "filters": guards.map(|it| auth_filter(it.text_at(["externalAuth", "backendRef", "name"]))).collect::<Value>(),
+        })
     };
-    let rule = |rule: &Element<'_>| json!({ "matches": rule.items_at(["matches"]).iter().map(widened).collect::<Vec<_>>() });
     rules.iter().map(rule).collect()
+}
+
+/// A match whose expressions are invalid. One that is too large has only its path.
+fn without_automata(matched: &Element<'_>) -> Value {
+    let mut whole = copy(Some(matched));
+    if !whole.is_object() {
+        let (kind, path) =
+            (matched.text_at(["path", "type"]), matched.text_at(["path", "value"]).unwrap_or("/"));
+        whole = match kind {
+            Some("RegularExpression") => json!({ "path": { "type": kind, "value": path } }),
+            _ => json!({ "path": copy(matched.get("path")) }),
+        };
+    }
+    let fields = whole.as_object_mut().into_iter().flat_map(|fields| fields.values_mut());
+    let parts = fields.flat_map(|field| match field {
+        Value::Array(conditions) => conditions.as_mut_slice(),
+        single => std::slice::from_mut(single),
+    });
+    for part in parts.filter(|part| part["type"] == "RegularExpression") {
+        for key in ["value", "service", "method"] {
+            if let Some(Value::String(pattern)) = part.get_mut(key) {
+                *pattern = invalid_pattern(pattern);
+            }
+        }
+    }
+    whole
 }

@@ -1,37 +1,20 @@
 //! What a refused text covers. It is read without expanding aliases: an alias is one more reference to its node.
 
-mod lenient;
-
-use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 
 use portcullis_store::annotations::{CLOSES_NAMESPACE, OWN_PREFIX};
 use portcullis_store::objects::Kind;
 use serde_json::{Map, Value, json};
-use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle};
+use serde_saphyr::granit_parser::{self, Event, Parser, ScalarStyle};
 
-use super::stand_in::MAX_ANNOTATIONS;
+use super::lenient::{self, Node};
+use super::stand_in::{self, MAX_ANNOTATIONS};
 
 /// Work units for a copied value, besides one for each byte.
 const VALUE_COST: usize = 32;
 /// For each byte of the text. Without aliases, no document needs more.
 const ALLOWANCE: usize = 12;
-
-enum Node<'a> {
-    Null,
-    Text(Cow<'a, str>),
-    List(Vec<usize>),
-    /// Keys and values alternate.
-    Map(Vec<usize>),
-}
-
-impl<'a> Node<'a> {
-    /// A scalar without quotes.
-    fn plain(text: Cow<'a, str>) -> Self {
-        if ["", "~", "null"].contains(&&*text) { Self::Null } else { Self::Text(text) }
-    }
-}
 
 struct Graph<'a> {
     /// The root is the first. There can be cycles.
@@ -79,7 +62,8 @@ impl<'a> Graph<'a> {
     /// `None` if the text is not valid YAML, or too deeply nested.
     fn parse(text: &'a str) -> Option<Vec<Node<'a>>> {
         let (mut nodes, mut open, mut anchors) = (Vec::new(), Vec::<usize>::new(), HashMap::new());
-        for event in Parser::new_from_str(text) {
+        let options = granit_parser::options! { emit_comments: false };
+        for event in Parser::new_from_str_with_options(text, options) {
             let parent = open.last().copied();
             let mut add = |node, anchor| {
                 let position = nodes.len();
@@ -124,7 +108,13 @@ impl<'a> Graph<'a> {
         let parents = self.items_at(spec, "parentRefs").into_iter().filter(|node| seen.insert(*node));
         let parents: Vec<_> = parents.map_while(parent).collect();
         let hostnames: Value = self.items_at(spec, "hostnames").into_iter().map(|it| self.copy(it)).collect();
-        Some(json!({ "metadata": metadata, "spec": { "parentRefs": parents, "hostnames": hostnames } }))
+        let mut filters =
+            self.items_at(spec, "rules").into_iter().flat_map(|rule| self.items_at(rule, "filters"));
+        let has_guard = filters.any(|filter| self.get(filter, "externalAuth").is_some());
+        let rules = has_guard.then(|| json!([{ "filters": [stand_in::auth_filter(None)] }]));
+        Some(
+            json!({ "metadata": metadata, "spec": { "parentRefs": parents, "hostnames": hostnames, "rules": rules } }),
+        )
     }
 
     /// Leaves room for [`CLOSES_NAMESPACE`].

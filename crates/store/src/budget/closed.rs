@@ -1,8 +1,10 @@
 //! The closed form of a refused object. It claims at least the requests of the object, with the same precedence, and
 //! answers them with 503. It needs no budget.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ahash::HashSet;
 use portcullis_base::regex::RegexError;
 use portcullis_snapshot::conditions::ValueMatch;
 use portcullis_snapshot::hosts::REFUSED_OBJECT;
@@ -42,6 +44,7 @@ pub(super) fn ingress(set: &RouteSet) -> RouteSet {
         default,
         host_effects: host_effects(set).into(),
         effects,
+        guards: Box::default(),
         tls: set.tls.clone(),
         references: set.references.clone(),
         diagnostics: Box::default(),
@@ -64,6 +67,7 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
         index: RuleIndex::default(),
         effects: effects(),
         host_effects: Arc::default(),
+        guards: Box::default(),
         tls: Default::default(),
         references: Box::default(),
         diagnostics: Box::default(),
@@ -79,6 +83,66 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
         annotated: Some(annotated.into()),
         pattern_text: 0,
     }
+}
+
+/// Closes the requests of two versions of an Ingress.
+pub(super) fn both_ingresses(new: &RouteSet, old: &RouteSet) -> RouteSet {
+    if new.is_canary() {
+        return ingress(old);
+    }
+    let (new, old) = (ingress(new), ingress(old));
+    let mut hosts: BTreeMap<_, _> = new.hosts.iter().map(|rules| (&rules.host, rules.clone())).collect();
+    for earlier in &old.hosts {
+        let rules = hosts.entry(&earlier.host).or_insert_with(|| earlier.clone());
+        let known: HashSet<_> = rules.rules.iter().map(|rule| (&rule.path, rule.path_type)).collect();
+        let missing = earlier.rules.iter().filter(|rule| !known.contains(&(&rule.path, rule.path_type)));
+        rules.rules = rules.rules.iter().chain(missing).cloned().collect();
+    }
+    // Builds the index and the patterns again.
+    ingress(&RouteSet {
+        hosts: hosts.into_values().collect(),
+        default: new.default.clone().or(old.default.clone()),
+        tls: if new.tls.is_empty() { old.tls.clone() } else { new.tls.clone() },
+        ..with_host_effects_of(&new, &old)
+    })
+}
+
+/// Closes the requests of two versions of a route.
+pub(super) fn both_routes(new: &GatewayRoute, old: &GatewayRoute) -> GatewayRoute {
+    let has_common_guard = old.annotated.as_ref().is_some_and(|set| !set.guards.is_empty());
+    let guarded = old.rules.iter().filter(|rule| has_common_guard || rule.filters.guard.is_some());
+    let hosts = union(new.hostnames(), old.hostnames());
+    let added = old.parents.iter().filter(|parent| !new.parents.contains(parent));
+    let mut both = route(&GatewayRoute {
+        parents: new.parents.iter().chain(added).cloned().collect(),
+        hosts: if new.hosts.is_empty() && old.hosts.is_empty() { Box::default() } else { hosts },
+        rules: new.rules.iter().chain(guarded).cloned().collect(),
+        ..new.clone()
+    });
+    if let (Some(set), Some(earlier)) = (&mut both.annotated, &old.annotated) {
+        *set = with_host_effects_of(set, &ingress(earlier)).into();
+    }
+    both
+}
+
+/// Both are closed forms.
+fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
+    let (own, earlier) = (&*new.host_effects, &*old.host_effects);
+    let requires_certificates = own.client_certificates.secret.is_some();
+    let host_effects = HostEffects {
+        refusal: own.refusal.or(earlier.refusal),
+        client_certificates: if requires_certificates { own } else { earlier }.client_certificates.clone(),
+        paths: if own.paths == earlier.paths { own.paths } else { PathSyntax::Unreadable },
+        aliases: union(&own.aliases, &earlier.aliases),
+        ..own.clone()
+    };
+    let references = union(&new.references, &old.references);
+    RouteSet { host_effects: host_effects.into(), references, ..new.clone() }
+}
+
+/// Sorted.
+fn union<T: Clone + Ord>(one: &[T], other: &[T]) -> Box<[T]> {
+    one.iter().chain(other).collect::<BTreeSet<_>>().into_iter().cloned().collect()
 }
 
 /// For a route whose matches are too many to be closed one by one.

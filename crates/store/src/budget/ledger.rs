@@ -1,6 +1,6 @@
 //! The accounts of namespaces, and the refusals.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ahash::HashMap;
@@ -20,6 +20,14 @@ pub(crate) struct Ledger {
     unsettled: BTreeSet<Arc<str>>,
     refusals: HashMap<ObjectKey, Refusal>,
     pub(super) patterns: SharedPatterns,
+    /// Stand-ins that wait for the end of the batch, when the last good version is known.
+    pub(crate) closing: BTreeMap<ObjectKey, Version>,
+    /// Last good versions that a closed form has replaced, each with the guard that it lacks. They stay charged.
+    pub(super) displaced: HashMap<ObjectKey, (Version, String)>,
+    /// A guard of the previous version that the newest one lacks.
+    pub(super) removed_guards: HashMap<ObjectKey, String>,
+    /// Gateways and ListenerSets without a good version.
+    pub(super) stand_ins: BTreeSet<ObjectKey>,
 }
 
 #[derive(Default)]
@@ -81,6 +89,9 @@ impl Ledger {
         self.take_waiting(key);
         self.charge(key, Cost::default());
         self.files.forget(key);
+        self.closing.remove(key);
+        self.displaced.remove(key);
+        self.stand_ins.remove(key);
     }
 
     /// Records the cost of the version in use.

@@ -11,10 +11,12 @@ use portcullis_snapshot::paths::patterns::PathPattern;
 
 use super::closed;
 use super::cost::{Cost, Measure};
+use super::protection::{Protection, is_unknown};
 use super::routes;
+use crate::guard_annotations;
 use crate::routes::gateway::{GatewayRoute, ObjectKey};
 use crate::routes::path_patterns::{PathPatterns, SharedPatterns};
-use crate::routes::{Owner, Role, RouteSet};
+use crate::routes::{Class, Owner, Role, RouteSet};
 
 #[derive(Clone, PartialEq)]
 pub(crate) enum Version {
@@ -94,11 +96,86 @@ impl Version {
         effects.refusal == Some(REFUSED_OBJECT)
     }
 
+    /// The closed form of a version that displaces `last_good`. What that protects stays closed too, because a stand-in
+    /// can lack some of its hosts and paths.
+    pub(super) fn closed_with(&self, last_good: &Self) -> Self {
+        match (self, last_good) {
+            _ if self.has_unknown_hosts() => last_good.closed(),
+            _ if last_good.protection().is_empty() => self.closed(),
+            (Self::Ingress(new), Self::Ingress(old)) => {
+                Self::Ingress(closed::both_ingresses(new, old).into())
+            }
+            (Self::Route(new), Self::Route(old)) => Self::Route(closed::both_routes(new, old).into()),
+            _ => self.closed(),
+        }
+    }
+
+    pub(super) fn has_unknown_hosts(&self) -> bool {
+        match self {
+            Self::Ingress(set) => matches!(&*set.hosts, [only] if is_unknown(&only.host)),
+            Self::Route(route) => matches!(&*route.hosts, [only] if is_unknown(only)),
+        }
+    }
+
     /// An Ingress that moves to another controller must leave this one, and one that moves here must be reported.
-    pub(super) fn can_stand_in_for(&self, refused: &Self) -> bool {
-        let has_moved =
-            matches!((self, refused), (Self::Ingress(old), Self::Ingress(new)) if old.class != new.class);
-        !self.is_closed() && !has_moved
+    pub(super) fn has_other_class_than(&self, other: &Self) -> bool {
+        matches!((self, other), (Self::Ingress(old), Self::Ingress(new)) if old.class != new.class)
+    }
+
+    /// Gives a stand-in the class, parents and age of `last_good` if its own cannot be read.
+    pub(super) fn complete_from(&mut self, last_good: &Self) {
+        match (self, last_good) {
+            (Self::Ingress(new), Self::Ingress(old)) => {
+                let new = Arc::make_mut(new);
+                new.owner.created = new.owner.created.or(old.owner.created);
+                if new.class == Class::None {
+                    new.class = old.class.clone();
+                }
+            }
+            (Self::Route(new), Self::Route(old)) => {
+                let new = Arc::make_mut(new);
+                new.owner.created = new.owner.created.or(old.owner.created);
+                if new.parents.is_empty() {
+                    new.parents = old.parents.clone();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Describes a guard that `old` lacks, or has with another value.
+    pub(super) fn guard_added_to(&self, old: &Self) -> Option<String> {
+        self.protection().beyond(&old.protection())
+    }
+
+    /// Describes a restriction that `new` lacks.
+    pub(super) fn guard_removed_by(&self, new: &Self) -> Option<String> {
+        let before = self.restrictions();
+        if before.is_empty() { None } else { before.beyond(&new.restrictions()) }
+    }
+
+    fn restrictions(&self) -> Protection<'_> {
+        let set = match self {
+            Self::Ingress(set) => Some(set),
+            Self::Route(route) => route.annotated.as_ref(),
+        };
+        // Most snippets only set header fields.
+        let is_passive = |name: &str| {
+            let snippet = match name {
+                "configuration-snippet" => set.and_then(|set| set.effects.snippet.as_ref()),
+                "server-snippet" => set.and_then(|set| set.host_effects.snippet.as_ref()),
+                _ => None,
+            };
+            snippet.is_some_and(|snippet| snippet.is_passive())
+        };
+        self.protection().outline(|name| guard_annotations::named(name).is_some() && !is_passive(name))
+    }
+
+    fn protection(&self) -> Protection<'_> {
+        match self {
+            Self::Ingress(set) => Protection::of_ingress(set),
+            Self::Route(route) => Protection::of_route(route),
+        }
     }
 }
 

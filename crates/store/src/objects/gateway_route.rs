@@ -6,6 +6,7 @@
 mod annotated;
 mod attempts;
 pub(super) mod auth_filter;
+mod covering;
 mod filters;
 mod ineffective;
 mod matches;
@@ -51,7 +52,16 @@ impl RouteObject {
             Some(decode_rule(kind, item, &metadata.name, &patterns, diagnostics))
         };
         let mut rules = spec.get("rules").map_or_else(Vec::new, |list| list.list(diagnostics, rule));
+        let owner = Owner { kind, name: metadata.name.clone(), created: metadata.created };
+        let annotated = annotated::read(&owner, &metadata);
+        let has_guard = annotated.as_ref().is_some_and(|set| !set.guards.is_empty());
         if let Some(problems) = check_object(object, fields::route(kind)) {
+            // The unknown field may be its misspelled `spec`, `parentRefs` or `rules`. It would then close too little.
+            let is_guarded = has_guard || rules.iter().any(|rule| rule.filters.guard.is_some());
+            if spec.is_null() || is_guarded && (parents.is_empty() || rules.is_empty()) {
+                diagnostics.error(&spec, "UnsupportedValue", problems);
+                return None;
+            }
             let message = format!("{problems}; all requests of the route get 500");
             diagnostics.error(&spec, "UnsupportedValue", message);
             // The requests would otherwise go to a route with a wider hostname.
@@ -59,6 +69,13 @@ impl RouteObject {
                 rules.push(GatewayRule { matches: all_paths(), ..GatewayRule::default() });
             }
             rules.iter_mut().for_each(|rule| rule.unsupported = Some(problems.clone()));
+        }
+        let covered = PatternText::default();
+        for (rule, written) in rules.iter_mut().zip(spec.element().items_at(["rules"])) {
+            if rule.unsupported.is_some() && (has_guard || rule.filters.guard.is_some()) {
+                let matches = covering::of_rule(kind, written, &covered);
+                rule.matches = if matches.is_empty() { all_paths() } else { matches.into() };
+            }
         }
         if let Some(field) = spec
             .get("useDefaultGateways")
@@ -70,15 +87,14 @@ impl RouteObject {
                 "useDefaultGateways has no effect: use parentRefs",
             );
         }
-        let owner = Owner { kind, name: metadata.name.clone(), created: metadata.created };
         let route = GatewayRoute {
-            annotated: annotated::read(&owner, &metadata),
+            annotated,
             owner,
             generation: generation(object),
             parents: parents.into_iter().map(Into::into).collect(),
             hosts: hosts.into(),
             rules: rules.into(),
-            pattern_text: patterns.length(),
+            pattern_text: patterns.length().max(covered.length()),
         };
         Some(Self { metadata, route })
     }
@@ -149,7 +165,7 @@ fn decode_rule(
         rule.backends =
             list.list(diagnostics, |item, diagnostics| decode_backend(item, context, diagnostics)).into();
     }
-    let mut filters = Filters::default();
+    let mut filters = Filters { guard: filters::guard_of(item.element()), ..Filters::default() };
     match decode_filters(item, context, &mut filters).and_then(|()| attempts::decode(item)) {
         Ok(attempts) => rule.attempts = attempts,
         Err(unsupported) => rule.unsupported = Some(unsupported),

@@ -7,6 +7,8 @@ use time::format_description::well_known::Rfc3339;
 use super::field::quoted;
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
 use crate::annotations::may_restrict;
+use crate::guard_annotations;
+use crate::near_misses::words::nearest;
 
 /// A copy of the whole object, which only `kubectl apply` reads.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -95,6 +97,9 @@ fn decode_name(
 /// Whether the annotations cannot be told apart, so that any restriction could be lost. Reports that.
 pub(super) fn has_unreadable_annotations(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
     let metadata = object.member("metadata");
+    if has_stray_guard(object, diagnostics) || has_stray_guard(&metadata, diagnostics) {
+        return true;
+    }
     let annotations = metadata.member("annotations");
     let entries = match annotations.element() {
         Element::Map(entries) => entries,
@@ -108,6 +113,25 @@ pub(super) fn has_unreadable_annotations(object: &Field<'_>, diagnostics: &mut D
             diagnostics.error(&annotations, "InvalidName", message);
         })
         .is_some()
+}
+
+/// Whether a guard is outside of `metadata.annotations` because of a typo or a wrong indentation. Reports that.
+fn has_stray_guard(parent: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
+    let is_guard =
+        |key: &str| key.split_once('/').is_some_and(|(_, name)| guard_annotations::named(name).is_some());
+    let is_top = parent.get("metadata").is_some();
+    let mut entries = parent.entries(&mut Diagnostics::new());
+    let stray = entries.find(|(key, field)| match field.element() {
+        Element::Map(inner) => {
+            (is_top || *key != "annotations")
+                && inner.iter().any(|(key, _)| is_guard(key))
+                && nearest(key, ["annotations"]).is_some()
+        }
+        _ => is_guard(key),
+    });
+    let message =
+        "access rules are only read in metadata.annotations: correct the spelling or the indentation";
+    stray.inspect(|(_, field)| diagnostics.error(field, "UnknownField", message)).is_some()
 }
 
 /// Values that are no strings. Lists and mappings become JSON text, which is an invalid value: a restriction then closes

@@ -20,6 +20,7 @@ use portcullis_snapshot::retries::AttemptRules;
 use serde::{Deserialize, Serialize};
 
 use super::effects::Effects;
+use super::guards::NamedGuard;
 use super::{Owner, RouteSet};
 
 /// The API group of the Gateway API.
@@ -158,17 +159,39 @@ pub struct RuleMatch {
     pub path: Box<str>,
     pub pattern: Option<Arc<PathPattern>>,
     pub conditions: Conditions,
+    /// Set if `conditions` lacks invalid ones, which still count for the precedence.
+    pub written: Option<Specificity>,
+}
+
+/// Whether a match has a method, and its numbers of headers and query parameters. The greater one takes precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Specificity(bool, u16, u16);
+
+impl Specificity {
+    pub(crate) fn new(has_method: bool, headers: usize, query: usize) -> Self {
+        let [headers, query] = [headers, query].map(|count| u16::try_from(count).unwrap_or(u16::MAX));
+        Self(has_method, headers, query)
+    }
+
+    pub(crate) fn of(conditions: &Conditions) -> Self {
+        Self::new(conditions.method.is_some(), conditions.headers.len(), conditions.query.len())
+    }
 }
 
 impl RuleMatch {
     pub fn new(kind: PathMatch, path: &str) -> Self {
-        Self { kind, path: path.into(), pattern: None, conditions: Conditions::default() }
+        Self { kind, path: path.into(), pattern: None, conditions: Conditions::default(), written: None }
+    }
+
+    pub fn specificity(&self) -> Specificity {
+        self.written.unwrap_or_else(|| Specificity::of(&self.conditions))
     }
 }
 
 impl PartialEq for RuleMatch {
     fn eq(&self, other: &Self) -> bool {
-        (self.kind, &self.path, &self.conditions) == (other.kind, &other.path, &other.conditions)
+        (self.kind, &self.path, &self.conditions, self.written)
+            == (other.kind, &other.path, &other.conditions, other.written)
     }
 }
 
@@ -183,6 +206,8 @@ pub struct Filters {
     pub mirrors: Vec<MirrorFilter>,
     /// `ExternalAuth`, in order. Only rules have them.
     pub auth: Vec<AuthFilterRef>,
+    /// Set for a rule with filters that may restrict access, also if they are invalid.
+    pub guard: Option<NamedGuard>,
     /// What `headers` does to the request after the last of `auth`.
     pub late_edits: Vec<FieldEdit>,
     /// Bytes of their text.

@@ -43,6 +43,10 @@ topics! {
         EmptyRule: "A rule has no paths.", "Add a path.";
         EncodedTwice: "PEM in a Secret has one layer of base64 too many.",
             "Use plain text in `stringData`, or base64 in `data`.";
+        GuardNotApplied: "An invalid version adds or changes an access rule, so the requests of the object get 503.",
+            "Correct the error in the object or its file.";
+        GuardRemoved: "The last change removed an access rule from the object, or from one of its hosts or paths.",
+            "Restore it if that was a typo; otherwise nothing.";
         InvalidAddress: "A value is not an IP address or network.", "Correct it.";
         InvalidBase64: "A value in `data` of a Secret is not base64.", "Encode it, or move it to `stringData`.";
         InvalidHost: "A host name or the path of a Unix socket is invalid.", "Write it without scheme, port or path.";

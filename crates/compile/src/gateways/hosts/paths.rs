@@ -1,5 +1,6 @@
 //! The paths of one host on a listener: the matches of its routes, in order of precedence.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ impl HostBuilder<'_, '_> {
     /// Links the matches for one path: those with more conditions first, then those for gRPC.
     fn chain(&mut self, target: RuleTarget<'_>, mut candidates: Vec<Candidate<'_>>) -> Option<Arc<Route>> {
         // The sort is stable: among equals, the order of routes and rules decides.
-        candidates.sort_by_key(|it| (it.matched.conditions.order(), !is_any_grpc_call(it)));
+        candidates.sort_by_key(|it| (Reverse(it.matched.specificity()), !is_any_grpc_call(it)));
         // After a match without conditions, only one of the other kind can get requests.
         let (mut has_grpc, mut has_all) = (false, false);
         candidates.retain(|candidate| {

@@ -62,7 +62,7 @@ async fn an_invalid_object_keeps_its_last_valid_version() {
         assert_eq!(fixture.data("beside"), Some("1"), "it may be in the truncated part");
         rename_into(&fixture.path("a.yaml"), &(INGRESS.to_owned() + "---\n" + &config_map("beside", "1")));
         fixture.until("the repair", |fixture| fixture.reasons().is_empty()).await;
-        assert!(fixture.log.is_empty(), "{:?}", fixture.log);
+        assert_eq!(fixture.log, ["close Ingress default/shop", "apply Ingress default/shop"]);
     }
     rename_into(&fixture.path("a.yaml"), &INGRESS.replace("shop.test", "new.test"));
     fixture.until("a change", |fixture| fixture.host().as_deref() == Some("new.test")).await;

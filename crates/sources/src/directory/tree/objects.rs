@@ -1,18 +1,21 @@
 //! Updates of the objects of a unit: they are applied, kept or withdrawn.
 
+use std::collections::VecDeque;
 use std::fs;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ahash::AHashSet;
+use ahash::{AHashMap, AHashSet};
 use portcullis_base::clock;
 use portcullis_base::crash_marks::{self, Refusal};
 use portcullis_base::diagnostics::Diagnostic;
+use portcullis_snapshot::clusters::hash;
 use portcullis_store::Event;
-use portcullis_store::budget::SharedFile;
+use portcullis_store::budget::{SharedFile, has_unknown_hosts, is_compared_with_last_good};
 use portcullis_store::objects::{Object, Unknown};
 
-use super::super::content::{self, Content};
+use super::super::content::{self, Content, Defined};
 use super::super::diagnostics::file_error;
 use super::super::read::{ReadError, Stamps};
 use super::{Loaded, ObjectId, Place, Tree, object_ref};
@@ -47,12 +50,7 @@ impl Tree {
                 self.keep(place, stamps, content.diagnostics)
             };
         }
-        let mut stand_ins = std::mem::take(&mut content.stand_ins);
-        if !stand_ins.is_empty() {
-            let present: AHashSet<_> =
-                ids(&before).cloned().chain(content.objects.iter().map(content::Defined::id)).collect();
-            stand_ins.retain(|stand_in| !present.contains(&stand_in.id()));
-        }
+        let stand_ins = stand_ins(place, &mut content, &before);
         let defined: Vec<_> =
             content.objects.iter().chain(&stand_ins).map(|defined| (defined.id(), defined.digest)).collect();
         let kept: AHashSet<_> = defined.iter().map(|(id, _)| id).collect();
@@ -102,7 +100,7 @@ impl Tree {
         }
     }
 
-    fn define(&mut self, place: &Arc<Place>, defined: content::Defined, event: fn(Object) -> Event) {
+    fn define(&mut self, place: &Arc<Place>, defined: Defined, event: fn(Object) -> Event) {
         let id = defined.id();
         let before = self.objects.add(&id, place);
         if self.objects.first(&id) != Some(place) {
@@ -160,6 +158,7 @@ impl Tree {
 
     /// Keeps the objects of an unreadable unit. Its stamps are cleared, so that the next scan reads it again.
     pub(super) fn not_read(&mut self, place: &Arc<Place>, error: &ReadError, now: Instant) {
+        self.restore_cached(place, None, now);
         self.schedule.mark_present(place);
         let first = self.schedule.retry(place, error.problem.is_transient(), now);
         if self.is_between_halves(place, first) {
@@ -219,6 +218,7 @@ impl Tree {
         self.note_unknown(place, &[]);
         if let Some(known) = self.units.remove(place) {
             self.outdated |= known.digest.is_none();
+            self.cache.iter().for_each(|cache| cache.set(&place.unit.path, None));
             self.events.extend(SharedFile::new(ids(&known.objects), ids(&[]), 0).map(Event::File));
             for (id, _) in &known.objects {
                 self.withdraw(place, id);
@@ -226,6 +226,41 @@ impl Tree {
         }
         self.dirty.insert(place.clone());
     }
+}
+
+/// Takes the stand-ins that the store needs. `before` are the previous objects of the file.
+fn stand_ins(place: &Place, content: &mut Content, before: &[(ObjectId, u64)]) -> Vec<Defined> {
+    let (mut all, unnamed) = (take(&mut content.stand_ins), take(&mut content.unnamed));
+    if all.is_empty() && unnamed.is_empty() {
+        return all;
+    }
+    let named: AHashSet<_> = content.objects.iter().chain(&all).map(Defined::id).collect();
+    let mut missing = AHashMap::<_, VecDeque<_>>::new();
+    for (kind, name) in ids(before).filter(|id| !named.contains(id)) {
+        missing.entry(*kind).or_default().push_back(name);
+    }
+    for (number, (stand_in, digest)) in unnamed.into_iter().enumerate() {
+        // It is most likely an object that the file has lost.
+        let object = match missing.get_mut(&stand_in.kind).and_then(VecDeque::pop_front) {
+            Some(name) => stand_in.named(Some(&name.namespace), &name.name),
+            None => {
+                let file = hash(&[&place.unit.path.to_string_lossy()]);
+                stand_in.named(None, &format!("unreadable-{file:016x}-{number}"))
+            }
+        };
+        all.extend(object.map(|object| Defined { object, digest }));
+    }
+    let known: AHashSet<_> = ids(before).collect();
+    let mut seen: AHashSet<_> = content.objects.iter().map(Defined::id).collect();
+    all.retain(|stand_in| {
+        let is_needed = match &stand_in.object {
+            _ if known.contains(&stand_in.id()) => is_compared_with_last_good(stand_in.object.kind()),
+            // A patch would otherwise take the place of the object in another file.
+            object => !has_unknown_hosts(object),
+        };
+        is_needed && seen.insert(stand_in.id())
+    });
+    all
 }
 
 fn ids(objects: &[(ObjectId, u64)]) -> impl Iterator<Item = &ObjectId> + Clone {

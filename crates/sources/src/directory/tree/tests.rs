@@ -174,11 +174,13 @@ fn ingress_named(name: &str, host: &str) -> serde_json::Value {
     })
 }
 
-/// Whether the only object of the next batch is an Ingress that forwards, and the reasons of the diagnostics.
+/// Whether the only object of the next batch is an Ingress with a good version, and the reasons of the diagnostics.
 fn outcome(tree: &mut Tree) -> (Option<bool>, Vec<&'static str>) {
     let batch = tree.take_batch().unwrap_or_default();
     let forwards = match &*batch.events {
-        [Event::Apply(Object::Ingress(_))] => Some(true),
+        [Event::Apply(Object::Ingress(_))] | [Event::Apply(Object::Ingress(_)), Event::Close(_)] => {
+            Some(true)
+        }
         [Event::Close(Object::Ingress(_))] => Some(false),
         _ => None,
     };

@@ -35,15 +35,18 @@ impl Feed {
     pub(super) async fn restore_unusable(&mut self) {
         let unusable = std::mem::take(&mut self.listing.delta.unusable);
         let Some(cache_handle) = &self.cache_handle else { return };
+        let mut restored = Vec::new();
         for name in unusable.into_iter().filter(|name| !self.known.contains_key(name)) {
             let text = cache_handle.last_good(name).await;
             if let Some(Ok(object)) = text.as_ref().map(|text| ApiObject::parse(text)) {
                 let mut last_good = Delta::default();
                 self.decoder.apply(&mut last_good, &object);
                 // Only the events: diagnostics describe the current version.
-                self.listing.delta.events.append(&mut last_good.events);
+                restored.append(&mut last_good.events);
             }
         }
+        // Before their stand-ins.
+        self.listing.delta.events.splice(..0, restored);
     }
 
     /// Sends the cached objects once, if nothing was listed yet. The target then counts as listed.

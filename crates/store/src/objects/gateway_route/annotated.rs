@@ -5,6 +5,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 
 use crate::annotations::{self, AnnotationOptions, NGINX_PREFIX, OWN_PREFIX};
+use crate::guard_annotations;
 use crate::objects::{Kind, Metadata};
 use crate::routes::gateway::alternative_to;
 use crate::routes::{Class, Owner, Role, RouteSet};
@@ -49,6 +50,7 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
         hosts: Box::default(),
         default: None,
         index: Default::default(),
+        guards: guard_annotations::among(&supported, OWN_PREFIX, &effects),
         effects: effects.into(),
         host_effects: host_effects.into(),
         tls: Default::default(),

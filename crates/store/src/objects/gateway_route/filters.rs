@@ -14,9 +14,11 @@ use portcullis_snapshot::paths::configured_path;
 
 use super::auth_filter;
 use super::values::{Unsupported, header_name, header_names, list, number, text};
+use crate::near_misses::words::nearest;
 use crate::objects::reference_grant::decode_referent;
 use crate::objects::{Diagnostics, Element, Field};
 use crate::routes::gateway::{BackendRef, Filters, MirrorFilter, PathFilter, RedirectFilter};
+use crate::routes::guards::NamedGuard;
 
 /// The types of filters, each with the field for its values.
 const FILTER_FIELDS: [(&str, &str); 8] = [
@@ -127,6 +129,33 @@ pub(super) fn decode_filters(
     filters.late_edits = edits.split_off(filters.auth.last().map_or(0, |last| last.filter.edits.len()));
     filters.headers = (!headers.is_empty()).then(|| Arc::new(headers));
     Ok(())
+}
+
+/// Stands for all filters of a rule and of its backends that may restrict access, also if they are invalid.
+pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
+    let is_harmless = |filter: &&Element<'_>| {
+        let named = FILTER_FIELDS.iter().find(|(kind, _)| filter.get_str("type") == Some(kind));
+        named.is_some_and(|(_, key)| !["extensionRef", "externalAuth"].contains(key))
+            && filter.get("externalAuth").is_none()
+    };
+    let mut services = Vec::new();
+    for owner in [rule].into_iter().chain(rule.items_at(["backendRefs"])) {
+        let Element::Map(entries) = owner else { continue };
+        for (_, listed) in
+            entries.iter().filter(|(key, _)| key == "filters" || nearest(key, ["filters"]).is_some())
+        {
+            let filters = match listed {
+                Element::List(filters) => filters,
+                Element::Null => continue,
+                single => std::slice::from_ref(single),
+            };
+            let guards = filters.iter().filter(|filter| !is_harmless(filter));
+            services.extend(
+                guards.map(|it| it.text_at(["externalAuth", "backendRef", "name"]).unwrap_or_default()),
+            );
+        }
+    }
+    (!services.is_empty()).then(|| NamedGuard::external_auth(&services.join(",")))
 }
 
 fn about_extension(reference: &Field<'_>) -> Unsupported {

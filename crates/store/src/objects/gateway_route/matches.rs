@@ -44,7 +44,8 @@ const METHODS: [Method; 9] = [
     Method::PATCH,
 ];
 
-/// For an invalid match, sets `unsupported` and returns one that covers the requests it could have matched.
+/// For an invalid match, sets `unsupported` and returns a wider one, which takes few requests from other rules. A rule
+/// with a guard uses the module `covering` instead.
 pub(super) fn decode(
     kind: Kind,
     item: &Field<'_>,
@@ -54,9 +55,10 @@ pub(super) fn decode(
     let path = item.member("path");
     let value = text(&path, "value").unwrap_or("/");
     let decoded = if kind == Kind::GrpcRoute {
-        grpc_path(&item.member("method"), patterns)
+        let call = item.member("method");
+        grpc_path(text(&call, "type"), text(&call, "service"), text(&call, "method"), patterns)
     } else {
-        http_path(&path, value, patterns)
+        http_path(text(&path, "type"), value, patterns)
     };
     let mut matched = decoded.unwrap_or_else(|message| {
         *unsupported = Some(message);
@@ -74,8 +76,12 @@ pub(super) fn decode(
     matched
 }
 
-fn http_path(path: &Field<'_>, value: &str, patterns: &PatternText) -> Result<RuleMatch, Unsupported> {
-    let kind = match text(path, "type").unwrap_or("PathPrefix") {
+pub(super) fn http_path(
+    kind: Option<&str>,
+    value: &str,
+    patterns: &PatternText,
+) -> Result<RuleMatch, Unsupported> {
+    let kind = match kind.unwrap_or("PathPrefix") {
         "PathPrefix" => PathMatch::Prefix,
         "Exact" => PathMatch::Exact,
         "RegularExpression" => return pattern(value, patterns),
@@ -85,10 +91,16 @@ fn http_path(path: &Field<'_>, value: &str, patterns: &PatternText) -> Result<Ru
     Ok(RuleMatch::new(kind, &canonical))
 }
 
-fn grpc_path(field: &Field<'_>, patterns: &PatternText) -> Result<RuleMatch, Unsupported> {
-    const ANY: &str = "[^/]+";
+const ANY: &str = "[^/]+";
+
+pub(super) fn grpc_path(
+    kind: Option<&str>,
+    service: Option<&str>,
+    method: Option<&str>,
+    patterns: &PatternText,
+) -> Result<RuleMatch, Unsupported> {
     let pattern = |source: &str| pattern(source, patterns);
-    match (text(field, "type").unwrap_or("Exact"), text(field, "service"), text(field, "method")) {
+    match (kind.unwrap_or("Exact"), service, method) {
         (_, None, None) => Ok(RuleMatch::new(PathMatch::Prefix, "/")),
         ("Exact", Some(service), None) => Ok(RuleMatch::new(PathMatch::Prefix, &format!("/{service}"))),
         ("Exact", Some(service), Some(method)) => {
@@ -96,14 +108,20 @@ fn grpc_path(field: &Field<'_>, patterns: &PatternText) -> Result<RuleMatch, Uns
         }
         ("Exact", None, Some(method)) => pattern(&format!("/{ANY}/{}", regex_syntax::escape(method))),
         ("RegularExpression", service, method) => {
-            let [service, method] = [service, method]
-                .map(|part| part.unwrap_or(ANY).trim_start_matches('^').trim_end_matches('$'));
-            // Unbalanced parentheses would end the groups below.
-            pattern(service).and(pattern(method))?;
-            pattern(&format!("/(?:{service})/(?:{method})"))
+            // Unbalanced parentheses would end the groups of the whole expression.
+            pattern(unanchored(service)).and(pattern(unanchored(method)))?;
+            pattern(&grpc_expression(service, method))
         }
         (other, ..) => Err(format!("method matches of type {other} are not supported").into()),
     }
+}
+
+pub(super) fn grpc_expression(service: Option<&str>, method: Option<&str>) -> String {
+    format!("/(?:{})/(?:{})", unanchored(service), unanchored(method))
+}
+
+fn unanchored(part: Option<&str>) -> &str {
+    part.unwrap_or(ANY).trim_start_matches('^').trim_end_matches('$')
 }
 
 fn pattern(source: &str, patterns: &PatternText) -> Result<RuleMatch, Unsupported> {
@@ -116,16 +134,17 @@ fn pattern(source: &str, patterns: &PatternText) -> Result<RuleMatch, Unsupporte
     }
 }
 
-fn with_pattern(source: &str, pattern: PathPattern) -> RuleMatch {
+pub(super) fn with_pattern(source: &str, pattern: PathPattern) -> RuleMatch {
     RuleMatch { pattern: Some(Arc::new(pattern)), ..RuleMatch::new(PathMatch::Pattern, source) }
 }
 
+pub(super) fn method(name: &str) -> Result<Method, Unsupported> {
+    let method = METHODS.into_iter().find(|method| method.as_str() == name);
+    method.ok_or_else(|| format!("the method {} is not one of the Gateway API", quoted(name)).into())
+}
+
 fn decode_conditions(item: &Field<'_>, patterns: &PatternText) -> Result<Conditions, Unsupported> {
-    let known = |name| {
-        let method = METHODS.into_iter().find(|method| method.as_str() == name);
-        method.ok_or_else(|| format!("the method {} is not one of the Gateway API", quoted(name)))
-    };
-    let method = text(item, "method").map(known).transpose()?;
+    let method = text(item, "method").map(method).transpose()?;
     let (mut query, mut seen) = (Vec::new(), HashSet::new());
     if let Some(parameters) = item.get("queryParams") {
         for item in list(&parameters) {
@@ -155,8 +174,15 @@ fn decode_headers(
 }
 
 fn decode_value(item: &Field<'_>, patterns: &PatternText) -> Result<ValueMatch, Unsupported> {
-    let value = text(item, "value").unwrap_or_default();
-    match text(item, "type").unwrap_or("Exact") {
+    value_match(text(item, "type"), text(item, "value").unwrap_or_default(), patterns)
+}
+
+pub(super) fn value_match(
+    kind: Option<&str>,
+    value: &str,
+    patterns: &PatternText,
+) -> Result<ValueMatch, Unsupported> {
+    match kind.unwrap_or("Exact") {
         "Exact" => Ok(ValueMatch::Exact(value.into())),
         "RegularExpression" if !patterns.add(value.len()) => Ok(ValueMatch::Any),
         "RegularExpression" => {

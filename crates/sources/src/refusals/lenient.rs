@@ -1,21 +1,46 @@
 //! Reads the structure of a text that the parser rejects or died of, from its indentation and brackets. It accepts any
-//! text, in one pass and without recursion. Scalars of several lines are not exact, so it can only be used to close.
+//! text, in one pass and without recursion. A missing quote, bracket or colon only affects its line. White space in
+//! scalars of several lines is not exact, so it can only be used to close.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use super::Node;
-
 /// Deeper collections are merged into their parent.
 const MAX_DEPTH: usize = 16;
-/// The value of a key until it is read. No node has this position.
+/// The value of a key until it is read, and the key of a value without one. No node has this position.
 const MISSING: usize = usize::MAX;
 const BLANKS: [char; 2] = [' ', '\t'];
 const BREAKS: [char; 2] = ['\n', '\r'];
 const FLOW_INDICATORS: [char; 5] = [',', '[', ']', '{', '}'];
 
+/// Children are positions among all nodes.
+pub(super) enum Node<'a> {
+    Null,
+    Text(Cow<'a, str>),
+    List(Vec<usize>),
+    /// Keys and values alternate.
+    Map(Vec<usize>),
+}
+
+impl<'a> Node<'a> {
+    /// A scalar without quotes.
+    pub fn plain(text: Cow<'a, str>) -> Self {
+        if ["", "~", "null"].contains(&&*text) { Self::Null } else { Self::Text(text) }
+    }
+}
+
+/// The nodes that no other one contains. A valid document has one.
+pub(super) fn roots(nodes: &[Node<'_>]) -> Vec<usize> {
+    let mut is_root = vec![true; nodes.len()];
+    for node in nodes {
+        let (Node::List(children) | Node::Map(children)) = node else { continue };
+        children.iter().for_each(|child| is_root.get_mut(*child).into_iter().for_each(|it| *it = false));
+    }
+    (0..).zip(is_root).filter_map(|(position, is_root)| is_root.then_some(position)).collect()
+}
+
 pub(super) fn nodes(text: &str) -> Vec<Node<'_>> {
-    let rest = text.strip_prefix("---").unwrap_or(text);
+    let rest = text.strip_prefix("---").filter(|rest| rest.starts_with(char::is_whitespace)).unwrap_or(text);
     let mut reader = Reader { rest, line: text.len(), ..Reader::default() };
     while let Some(first) = reader.rest.chars().next() {
         reader.token(first);
@@ -28,6 +53,12 @@ struct Reader<'a> {
     rest: &'a str,
     /// The length of `rest` at the start of the line.
     line: usize,
+    /// The indentation of the line.
+    indent: usize,
+    /// A dash waits for its item.
+    has_dash: bool,
+    /// The line has had a key or a value.
+    is_line_begun: bool,
     nodes: Vec<Node<'a>>,
     /// Collections with their indentation; `None` for those in brackets.
     open: Vec<(usize, Option<usize>)>,
@@ -46,7 +77,7 @@ impl<'a> Reader<'a> {
             ' ' | '\t' | ',' => _ = self.take(1),
             '\n' | '\r' => {
                 self.take(1);
-                self.line = self.rest.len();
+                self.start_line();
             }
             '#' => _ = self.take_until(|it| BREAKS.contains(&it)),
             '[' | '{' => {
@@ -64,6 +95,7 @@ impl<'a> Reader<'a> {
             '-' if !self.is_in_flow() && self.is_boundary(1) => {
                 self.take(1);
                 self.continue_block(Node::List(Vec::new()), column);
+                self.has_dash = true;
             }
             '!' => _ = self.word(),
             '&' => self.anchor = self.word().get(1..),
@@ -75,7 +107,7 @@ impl<'a> Reader<'a> {
                 }
             }
             '|' | '>' if !self.is_in_flow() => {
-                let lines = self.take_continuation();
+                let lines = self.take_continuation(|_| true);
                 self.add(Node::Text(lines.trim().into()));
             }
             '"' | '\'' => {
@@ -85,30 +117,75 @@ impl<'a> Reader<'a> {
                 }
             }
             _ => {
+                let (start, is_first) = (self.rest, !self.is_line_begun);
                 let text = self.plain();
-                if let Some(text) = self.unless_key(text.into(), column) {
-                    self.add(Node::plain(text));
-                    if !self.is_in_flow() {
-                        self.take_continuation();
-                    }
+                if self.unless_key(text.into(), column).is_none() {
+                    return;
+                }
+                if self.is_in_flow() {
+                    self.add(Node::plain(text.into()));
+                } else if is_first && self.lacks_colon(column) {
+                    let key = text.split([':', ' ', '=']).next().unwrap_or(text);
+                    self.rest = start.get(key.len()..).unwrap_or_default().trim_start_matches([':', '=']);
+                    self.add_key(key.into(), column);
+                } else {
+                    let more = self
+                        .take_continuation(|line| !is_entry(line) && !line.trim_start().starts_with('#'))
+                        .trim();
+                    self.add(Node::plain(if more.is_empty() {
+                        text.into()
+                    } else {
+                        format!("{text} {more}").into()
+                    }));
                 }
             }
         }
+    }
+
+    /// A line that continues a block collection also closes the brackets within that.
+    fn start_line(&mut self) {
+        let line = self.rest.split(BREAKS).next().unwrap_or_default();
+        (self.line, self.indent, self.is_line_begun) = (self.rest.len(), indentation(line), false);
+        let block = self.open.iter().enumerate().rev().find_map(|(at, (_, indent))| Some((at, (*indent)?)));
+        if let Some((at, indent)) = block.filter(|_| self.is_in_flow())
+            && self.indent <= indent
+            && (is_entry(line) || line.trim_start().starts_with("- "))
+        {
+            self.open.truncate(at + 1);
+            self.too_deep = 0;
+        }
+    }
+
+    /// Whether the scalar that starts its line at `column` can only be a key.
+    fn lacks_colon(&self, column: usize) -> bool {
+        let is_beside_keys = self.open.iter().any(|(node, indent)| {
+            *indent == Some(column) && matches!(self.nodes.get(*node), Some(Node::Map(_)))
+        });
+        let next = self.rest.split(BREAKS).skip(1).find(|line| !line.trim().is_empty());
+        let is_nested = |line: &str| is_entry(line) || line.trim_start().starts_with("- ");
+        is_beside_keys || next.is_some_and(|line| indentation(line) >= column && is_nested(line))
     }
 
     /// Adds `text` as a key if a colon follows, and returns it otherwise.
     fn unless_key(&mut self, text: Cow<'a, str>, column: usize) -> Option<Cow<'a, str>> {
         let Some(rest) = self.rest.trim_start_matches(BLANKS).strip_prefix(':') else { return Some(text) };
         self.rest = rest;
+        self.add_key(text, column);
+        None
+    }
+
+    fn add_key(&mut self, text: Cow<'a, str>, column: usize) {
         if !self.is_in_flow() {
             self.continue_block(Node::Map(Vec::new()), column);
+        } else if self.too_deep == 0 && matches!(self.parent(), Some(Node::List(_))) {
+            self.begin(Node::Map(Vec::new()), None);
         }
+        self.is_line_begun = true;
         let key = self.nodes.len();
         if let Some(Node::Map(children)) = self.parent() {
             children.extend([key, MISSING]);
             self.nodes.push(Node::Text(text));
         }
-        None
     }
 
     /// Returns to the collection of this type at `column`, or begins `empty`.
@@ -136,6 +213,7 @@ impl<'a> Reader<'a> {
 
     fn add(&mut self, node: Node<'a>) -> usize {
         let position = self.nodes.len();
+        self.is_line_begun |= matches!(node, Node::Text(_));
         self.nodes.push(node);
         self.anchors.extend(self.anchor.take().map(|name| (name, position)));
         self.attach(position);
@@ -143,13 +221,23 @@ impl<'a> Reader<'a> {
     }
 
     fn attach(&mut self, node: usize) {
+        let is_item = std::mem::take(&mut self.has_dash) || self.is_in_flow();
+        // Without a dash, it is a part of the last item that is not indented enough.
+        if let Some(Node::List(items)) = self.parent()
+            && let Some(&last) = items.last().filter(|_| !is_item)
+        {
+            match self.nodes.get_mut(last) {
+                Some(Node::Map(children)) => return children.extend([MISSING, node]),
+                Some(Node::List(items)) => return items.push(node),
+                _ => {}
+            }
+        }
         match self.parent() {
             Some(Node::List(items)) => items.push(node),
-            Some(Node::Map(children)) => {
-                if let Some(value @ &mut MISSING) = children.last_mut() {
-                    *value = node;
-                }
-            }
+            Some(Node::Map(children)) => match children.last_mut() {
+                Some(value @ &mut MISSING) => *value = node,
+                _ => children.extend([MISSING, node]),
+            },
             _ => {}
         }
     }
@@ -178,11 +266,14 @@ impl<'a> Reader<'a> {
         self.take(self.rest.find(is_end).unwrap_or(usize::MAX))
     }
 
-    /// Skips the rest of the line. Returns the following lines that are indented more than their collection.
-    fn take_continuation(&mut self) -> &'a str {
+    /// Skips the rest of the line. Returns the following lines that are indented more than their collection, and
+    /// `is_part` of the scalar.
+    fn take_continuation(&mut self, is_part: fn(&str) -> bool) -> &'a str {
         self.take_until(|it| BREAKS.contains(&it));
         let indent = self.open.last().and_then(|(_, indent)| *indent);
-        let continues = |line: &&str| line.find(|it| it != ' ').is_none_or(|column| Some(column) > indent);
+        let continues = |line: &&str| {
+            line.find(|it| it != ' ').is_none_or(|column| Some(column) > indent && is_part(line))
+        };
         let length: usize = self.rest.split(BREAKS).take_while(continues).map(|line| line.len() + 1).sum();
         self.take(length.saturating_sub(1))
     }
@@ -201,20 +292,53 @@ impl<'a> Reader<'a> {
         self.take(end).trim_end_matches(BLANKS)
     }
 
-    /// Only the escapes that stand for themselves are exact, such as `\/`.
+    /// Ends before a line that is not indented more than the first one, if the closing quote is missing.
     fn quoted(&mut self, quote: char) -> Cow<'a, str> {
         self.take(1);
         let mut text = Cow::Borrowed("");
         loop {
-            text += self.take_until(|it| it == quote || it == '\\' && quote == '"');
-            let is_escape = self.rest.starts_with('\\') || self.rest.starts_with("''");
+            text += self.take_until(|it| it == quote || it == '\\' && quote == '"' || BREAKS.contains(&it));
+            if self.rest.starts_with(BREAKS) {
+                let next = self.rest.trim_start_matches(|it: char| it.is_ascii_whitespace());
+                let gap = self.rest.get(..self.rest.len() - next.len()).unwrap_or_default();
+                let indent = gap.rsplit(BREAKS).next().map_or(0, str::len);
+                let block = self.open.iter().rev().find_map(|(_, indent)| *indent);
+                if indent <= self.indent.max(block.unwrap_or(0)) {
+                    return text;
+                }
+                text += self.take(gap.len());
+                continue;
+            }
+            let is_escape = self.rest.starts_with('\\');
+            let is_doubled = self.rest.starts_with("''");
             self.take(1);
-            match self.rest.chars().next().filter(|_| is_escape) {
+            match self.rest.chars().next().filter(|_| is_escape || is_doubled) {
+                Some('n' | 'r' | 't') if is_escape => {
+                    self.take(1);
+                    text += " ";
+                }
+                Some('u') if is_escape => text.to_mut().extend(self.take_code_point()),
                 Some(escaped) => text += self.take(escaped.len_utf8()),
                 None => return text,
             }
         }
     }
+
+    fn take_code_point(&mut self) -> Option<char> {
+        let number = u32::from_str_radix(self.rest.get(1..5)?, 16).ok()?;
+        self.take(5);
+        char::from_u32(number)
+    }
+}
+
+fn indentation(line: &str) -> usize {
+    line.len() - line.trim_start_matches(BLANKS).len()
+}
+
+/// Whether the line has a key.
+fn is_entry(line: &str) -> bool {
+    let line = line.trim();
+    !line.starts_with('#') && (line.contains(": ") || line.ends_with(':'))
 }
 
 #[cfg(test)]
@@ -250,7 +374,10 @@ mod tests {
         let text = "--- # note: [\r\na: | # {\r\n  b: \"\r\n\r\n  - [\r\nc: it's\r\n  \"long\r\nd: !!seq &d\r\n\
                     # e: f\r\n- *.test # g\r\nh: *d\r\n";
         let read = value(&nodes(text), 0);
-        assert_eq!(read, json!({ "a": "b: \"\r\n\r\n  - [", "c": "it's", "d": ["*.test"], "h": ["*.test"] }));
+        assert_eq!(
+            read,
+            json!({ "a": "b: \"\r\n\r\n  - [", "c": "it's \"long", "d": ["*.test"], "h": ["*.test"] })
+        );
     }
 
     proptest! {

@@ -1,0 +1,67 @@
+//! Last good manifests from the previous generation, and from the on-disk cache.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use zeroize::Zeroizing;
+
+use super::super::cache::ManifestCache;
+use super::super::content;
+use super::super::read::Stamps;
+use super::super::unit::{Place, Unit};
+use super::Tree;
+use crate::LastGood;
+
+impl Tree {
+    /// Must be called before the first scan.
+    pub fn use_cache(&mut self, folder: PathBuf) {
+        self.cache = Some(ManifestCache::open(folder));
+    }
+
+    /// Restores last good manifests. Those of the previous generation must come before the first scan.
+    pub fn restore(&mut self, manifests: &[LastGood], now: Instant) {
+        for LastGood { path, text } in manifests {
+            let root = self.roots.over(path).next().or_else(|| self.roots.around(path));
+            let Some((root, unit)) = root.zip(Unit::of(path)) else { continue };
+            let place = Arc::new(Place { root, unit });
+            if !self.units.contains_key(&place) {
+                self.restore_text(&place, text, now);
+            }
+        }
+    }
+
+    /// Restores the cached version of a manifest before its first version of this run is applied. `valid` is the
+    /// text of that, if it can be used.
+    pub(super) fn restore_cached(&mut self, place: &Arc<Place>, valid: Option<&str>, now: Instant) {
+        let Some(cache) = self.cache.as_mut().filter(|_| place.unit.key.is_none()) else { return };
+        let cached = cache.claim(&place.unit.path, valid).filter(|_| !self.units.contains_key(place));
+        let Some(mut text) = cached else { return };
+        if valid.is_some() {
+            // The store only needs the objects that can have guards, to compare them with the new versions.
+            let may_guard = |line: &&str| {
+                [r#""annotations":"#, r#""filters":"#, r#""frontend":"#].iter().any(|it| line.contains(it))
+            };
+            text = text.lines().filter(may_guard).flat_map(|line| [line, "\n---\n"]).collect();
+        }
+        self.restore_text(place, &text, now);
+    }
+
+    /// After the first scan: a manifest that it has not found is deleted, unless its folder is unreadable.
+    pub(super) fn restore_unlisted(&mut self, now: Instant) {
+        let unreadable: Vec<_> = self.folders.all_unreadable().collect();
+        let kept = self.cache.as_mut().map(|cache| cache.claim_rest(&unreadable));
+        self.restore(&kept.unwrap_or_default(), now);
+    }
+
+    fn restore_text(&mut self, place: &Arc<Place>, text: &str, now: Instant) {
+        let contents = [text.as_bytes().to_vec().into(), Zeroizing::default()];
+        let mut content = content::decode(&place.unit, &contents, &self.namespace, &self.hasher);
+        // They would have the line numbers of another text.
+        content.diagnostics.clear();
+        self.take(place, content, Stamps::default(), 0, now);
+        if let Some(known) = self.units.get_mut(place) {
+            known.digest = None;
+        }
+    }
+}

@@ -1,0 +1,161 @@
+use portcullis_store::objects::Object;
+use proptest::prelude::*;
+
+use super::super::{Salvaged, salvage_text};
+use super::*;
+
+const INGRESS: &str = "apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  labels: {name: label, host: label.test}
+  name: web
+  namespace: shop
+  annotations:
+    portcullis.dev/auth-url: \"http://login/\"
+spec:
+  rules:
+  # - host: comment.test
+  - http:
+      paths:
+      - {path: \"/a\", pathType: Exact, backend: {}}
+      - pathType: Prefix
+        path: /b
+    host: a.test
+  - host: b.test
+    http:
+      paths:
+      - backend: {}
+";
+
+/// Kind, name, annotations and what each stand-in closes.
+fn closed(text: &str) -> Vec<String> {
+    let describe = |stand_in| {
+        let object = match stand_in {
+            Salvaged::Named(object) => object,
+            Salvaged::Unnamed(unnamed) => unnamed.named(None, "unnamed").unwrap(),
+        };
+        let mut parts = vec![format!("{} {}", object.kind(), object.metadata().name)];
+        parts.extend(object.metadata().annotations.iter().map(|(key, value)| format!("{key}={value}")));
+        match &object {
+            Object::Ingress(ingress) => parts.extend(ingress.rules.iter().map(|rule| {
+                let paths: Vec<_> = rule.paths.iter().map(|path| &*path.path).collect();
+                format!("{}{paths:?}", rule.host.as_deref().unwrap_or("*"))
+            })),
+            Object::GatewayRoute(object) => {
+                parts.extend(object.route.hosts.iter().map(ToString::to_string));
+                parts.extend(
+                    object.route.rules.iter().flat_map(|rule| &rule.matches).map(|it| it.path.to_string()),
+                );
+            }
+            Object::ListenerSet(set) => {
+                parts.extend(
+                    set.listeners.iter().map(|it| format!("{}:{} {}", it.host, it.port, it.filters.len())),
+                );
+            }
+            Object::AuthorizationPolicy(policy) => {
+                parts.push(format!("{:?} {}", policy.selector, policy.refused))
+            }
+            _ => {}
+        }
+        parts.join(" ")
+    };
+    salvage_text(text).into_iter().map(describe).collect()
+}
+
+const CLOSED: &str =
+    r#"Ingress shop/web portcullis.dev/auth-url=http://login/ a.test["/a", "/b"] b.test["/"]"#;
+
+#[test]
+fn a_mistake_costs_no_name_guard_host_or_path() {
+    for (right, wrong) in [
+        ("login/\"", "login/"),
+        ("\"/a\"", "\"/a"),
+        ("backend: {}}", "backend: {}"),
+        ("    portcullis", "  - portcullis"),
+        ("    portcullis", "\tportcullis"),
+        ("auth-url: ", "auth-url "),
+        ("  annotations:", "      annotations:"),
+        ("  annotations:", "  annotations"),
+        ("  annotations:", "  anotations:"),
+        ("kind: Ingress", "kind: Ingres"),
+        ("kind: Ingress\n", ""),
+        ("    http:", "   http:"),
+        ("- host: b.test", "- - host: b.test"),
+        ("      - backend", "\t- backend"),
+        ("metadata:", "metdata:"),
+        ("name: web", "name:web"),
+        ("name: web", "name:\u{a0}web"),
+        ("host: b.test", "host b.test"),
+        ("host: b.test", "host: https://b.test:8443/"),
+        ("spec:\n", "spec:\n<<<<<<< HEAD\n"),
+        ("apiVersion", "```yaml\napiVersion"),
+        ("\n", "\r\n"),
+    ] {
+        let text = INGRESS.replace(right, wrong);
+        assert_eq!(closed(&text), [CLOSED], "{text}");
+    }
+}
+
+#[test]
+fn objects_of_a_list_and_those_without_a_separator_stay_apart() {
+    let other = INGRESS.replace("name: web", "name: api");
+    let expected = [CLOSED.to_owned(), CLOSED.replace("/web", "/api")];
+    assert_eq!(closed(&format!("{INGRESS}{other}")), expected);
+    let item = |text: &str| format!("- {}\n", text.replace('\n', "\n  ").trim_end());
+    assert_eq!(
+        closed(&format!("apiVersion: v1\nitems:\n{}{}kind: List\n", item(INGRESS), item(&other))),
+        expected
+    );
+}
+
+#[test]
+fn an_unreadable_host_is_not_taken_for_all_hosts() {
+    let text = INGRESS.replace("a.test", "{{ .Values.host }}").replace("b.test", "b..test");
+    assert!(closed(&text)[0].ends_with(&format!("login/ {UNKNOWN_HOST}[]")), "{:?}", closed(&text));
+    let route = "kind: HTTPRoute\nmetadata: {name: web}\nspec:\n  hostnames: [a..test\n";
+    assert_eq!(closed(route), [format!("HTTPRoute default/web {UNKNOWN_HOST} /")]);
+}
+
+#[test]
+fn other_kinds_have_stand_ins_if_their_absence_would_allow_more() {
+    let of =
+        |kind: &str, spec: &str| closed(&format!("kind: {kind}\nmetadata:\n  name: a: b\nspec:\n  {spec}\n"));
+    let call = "rules: [{matches: [{method: {service: a.B, method: C}}]}]";
+    assert_eq!(of("GRPCRoute", call), ["GRPCRoute default/unnamed /a.B/C"]);
+    let listener =
+        "{name: a, protocol: HTTP, port: 80, hostname: a.test, filters: {requests: [{type: ExternalAuth}]}}";
+    let set = format!("parentRef: {{name: edge}}\n  listeners: [{listener}]");
+    assert_eq!(of("ListenerSet", &set), ["ListenerSet default/unnamed a.test:80 1"]);
+    let selector = "selector: {matchLabels: {app: web}}";
+    assert_eq!(
+        of("AuthorizationPolicy", selector),
+        [r#"AuthorizationPolicy default/unnamed {"app": "web"} true"#]
+    );
+    for kind in
+        ["Secret", "Service", "IngressClass", "IngressRoute", "Gateway\napiVersion: networking.istio.io/v1"]
+    {
+        assert_eq!(of(kind, "gatewayClassName: a\n  rules: [{host: a.test}]"), [""; 0], "{kind}");
+    }
+}
+
+#[test]
+fn aliases_are_expanded_within_a_limit() {
+    let text = |levels| {
+        let nested: String = (0..levels).map(|at| format!("m{}: &m{0} [*m{at}, *m{at}]\n", at + 1)).collect();
+        format!(
+            "kind: Ingress\nmetadata: {{name: web}}\nm0: &m0 {{paths: [{{path: /a}}]}}\n{nested}spec:\n  rules:\n  \
+             - {{host: a.test, http: *m0}}\n"
+        )
+    };
+    assert_eq!(closed(&text(5)), [r#"Ingress default/web a.test["/a"]"#]);
+    assert_eq!(closed(&text(25)), ["Ingress default/web portcullis.dev/<refused>=true *[] a.test[]"]);
+}
+
+proptest! {
+    #[test]
+    fn any_damage_is_read_without_a_panic(at in 0..INGRESS.len(), length in 0..40_usize, with in "[-\\[\\]{}:,&*|'\"\\\\é \n\t#u]{0,6}") {
+        let rest = INGRESS.get(at + length..).unwrap_or_default();
+        let text = format!("{}{with}{rest}", &INGRESS[..at]);
+        prop_assert!(salvage_text(&text).len() <= 1);
+    }
+}

@@ -1,0 +1,101 @@
+//! Versions of Gateways and ListenerSets. They have no budget, but a source can refuse them, and their listeners have
+//! guards.
+
+use std::sync::Arc;
+
+use super::protection::Protection;
+use crate::Store;
+use crate::objects::gateway::{FrontendTls, ListenerSpec};
+use crate::objects::{Kind, Object};
+use crate::routes::gateway::ObjectKey;
+
+type Listeners = Box<[Arc<ListenerSpec>]>;
+
+impl Store {
+    pub(crate) fn put_parent(&mut self, new: Object) {
+        let key = (new.kind(), new.metadata().name.clone());
+        let outline = |object| protection(object).outline(|_| true);
+        let old = self.parent(&key).filter(|_| !self.ledger.stand_ins.contains(&key));
+        self.ledger.stand_ins.remove(&key);
+        let removed = old.as_ref().and_then(|old| outline(old).beyond(&outline(&new)));
+        self.set_removed_guard(&key, removed);
+        self.gateways.put(new, &mut self.changes);
+    }
+
+    /// Keeps the last good version, and closes the listeners for which `refused` has a guard that it lacks.
+    pub(super) fn close_parent(&mut self, mut refused: Object) {
+        let key = (refused.kind(), refused.metadata().name.clone());
+        let Some(mut old) = self.parent(&key).filter(|_| !self.ledger.stand_ins.contains(&key)) else {
+            if let Some(listeners) = listeners_mut(&mut refused) {
+                *listeners = listeners.iter().map(|listener| closed(listener).into()).collect();
+            }
+            self.ledger.stand_ins.insert(key);
+            return self.gateways.put(refused, &mut self.changes);
+        };
+        let ((known, old_frontend), (named, frontend)) = (parts(&old), parts(&refused));
+        let mut listeners = known.to_vec();
+        for listener in named.iter().take(MAX_LISTENERS) {
+            let is_same = |it: &Arc<ListenerSpec>| (&it.host, it.port) == (&listener.host, listener.port);
+            let before = Protection::of_listeners(
+                known.iter().filter(|it| is_same(it)).map(Arc::as_ref),
+                old_frontend,
+            );
+            if Protection::of_listeners([&**listener].into_iter(), frontend).beyond(&before).is_none() {
+                continue;
+            }
+            let is_name_taken = listeners.iter().any(|it| it.name == listener.name);
+            let has_room = listeners.len() < MAX_LISTENERS;
+            match listeners.iter_mut().find(|it| is_same(it)) {
+                Some(same) => *same = closed(same).into(),
+                None if has_room => {
+                    let name = if is_name_taken {
+                        format!("{}-refused", listener.name)
+                    } else {
+                        listener.name.clone()
+                    };
+                    listeners.push(ListenerSpec { name, ..closed(listener) }.into());
+                }
+                None => {}
+            }
+        }
+        if *listeners != *known {
+            listeners_mut(&mut old).into_iter().for_each(|all| *all = listeners.clone().into());
+            self.gateways.put(old, &mut self.changes);
+        }
+    }
+
+    fn parent(&self, (kind, name): &ObjectKey) -> Option<Object> {
+        match kind {
+            Kind::Gateway => self.gateways.gateway(name).map(|it| Object::Gateway(Box::new((**it).clone()))),
+            _ => self.gateways.listener_set(name).map(|it| Object::ListenerSet((**it).clone())),
+        }
+    }
+}
+
+/// Limits the time to compare two versions. The Gateway API allows 64.
+const MAX_LISTENERS: usize = 4096;
+
+fn closed(listener: &ListenerSpec) -> ListenerSpec {
+    ListenerSpec { not_understood: Some("the newest version is invalid".into()), ..listener.clone() }
+}
+
+fn protection(object: &Object) -> Protection<'_> {
+    let (listeners, frontend) = parts(object);
+    Protection::of_listeners(listeners.iter().map(Arc::as_ref), frontend)
+}
+
+fn parts(object: &Object) -> (&[Arc<ListenerSpec>], Option<&FrontendTls>) {
+    match object {
+        Object::Gateway(gateway) => (&gateway.listeners, Some(&gateway.frontend)),
+        Object::ListenerSet(set) => (&set.listeners, None),
+        _ => (&[], None),
+    }
+}
+
+fn listeners_mut(object: &mut Object) -> Option<&mut Listeners> {
+    match object {
+        Object::Gateway(gateway) => Some(&mut gateway.listeners),
+        Object::ListenerSet(set) => Some(&mut set.listeners),
+        _ => None,
+    }
+}

@@ -1,0 +1,150 @@
+//! A mistake in a manifest never opens a protected path: not while the gateway runs, not after a restart, and not
+//! after a stop and start. If the result is a valid manifest that could be meant, a warning names the object.
+
+mod mistakes;
+mod sites;
+
+use std::fs;
+
+use fastrand::Rng;
+use portcullis::testing::certificates::Authority;
+use portcullis::testing::eventually;
+use serde_json::{Value, json};
+
+use self::mistakes::{Damage, Demand};
+use self::sites::{History, Site};
+use super::client::{Client, Probe, Protocol};
+use super::objects::{Namespace, gateway_class, listeners, parent, yaml};
+use super::servers::Servers;
+use super::{Violations, seeds};
+use crate::gateway::{Gateway, Setup};
+use crate::launcher::{Launcher, portcullis};
+
+const SITES: usize = 200;
+
+#[test]
+fn a_denied_request_stays_denied_through_any_mistake() {
+    let mut violations = Violations::default();
+    for seed in seeds(2) {
+        round(seed, &mut violations);
+    }
+    violations.assert_none();
+}
+
+struct Case {
+    site: Site,
+    damage: Damage,
+    /// The damage is done while the gateway is stopped.
+    is_late: bool,
+    /// The gateway has reported the object or its file since the damage.
+    is_reported: bool,
+}
+
+fn round(seed: u64, violations: &mut Violations) {
+    let rng = &mut Rng::with_seed(seed);
+    let servers = Servers::start(&["app", "public"]).with("guard", |_| (401, ""));
+    let namespace = Namespace { name: "shop".into(), year: 2020 };
+    let edge = namespace.gateway("edge", &listeners(None, "Same")[..1]);
+    let mut cases: Vec<_> = (0..SITES)
+        .map(|number| {
+            let site = Site::random(rng, number);
+            Case { damage: Damage::random(rng, &site), site, is_late: rng.bool(), is_reported: false }
+        })
+        .collect();
+
+    let mut objects = vec![gateway_class(), edge.clone()];
+    objects.extend(
+        ["app", "guard", "public"].into_iter().flat_map(|it| namespace.service(it, &[servers.address(it)])),
+    );
+    for Case { site, .. } in &cases {
+        let parent = site.is_route.then(|| parent(&edge));
+        let mut public = namespace.route(&format!("public-{}", site.name), parent.as_ref(), Some(&site.host));
+        objects.push(public.path("Prefix", "/", "public").object());
+    }
+    let setup = Setup::new().setting("state-dir: state").manifest(yaml(&objects));
+    let first = cases.iter().filter_map(|case| Some((case.site.file(), case.site.first_version()?)));
+    let files = 1 + first.clone().count();
+    let gateway = first.fold(setup, |setup, (file, text)| setup.named(&file, &text)).start();
+
+    let mut client = Client::new(&gateway, &Authority::new("clients"));
+    for Case { site, .. } in &cases {
+        let is_denied = served_by(&mut client, site, "/admin/users").is_none();
+        assert_eq!(is_denied, site.history == History::Guarded, "seed {seed}:\n{}", site.text);
+    }
+    let stored = || fs::read_dir(gateway.path("state/last-good-manifests")).into_iter().flatten().flatten();
+    eventually("all manifests are stored", || {
+        stored().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")).count() == files
+    });
+
+    for case in cases.iter().filter(|case| !case.is_late) {
+        gateway.write(&case.site.file(), &case.damage.text);
+    }
+    // Changes apply in their order.
+    gateway.write(
+        "last.yaml",
+        &yaml([&namespace.route("last", None, Some("last.test")).path("Prefix", "/", "public").object()]),
+    );
+    eventually("the damage is read", || {
+        client.send(&Probe::new(Protocol::Plain, "last.test", "/")).status() == Some(200)
+    });
+    let mut check = |gateway: &Gateway, cases: &mut [Case], when: &str, has_stopped: bool| {
+        let mut client = Client::new(gateway, &Authority::new("clients"));
+        let diagnostics = gateway.api("diagnostics");
+        for case in cases.iter_mut().filter(|case| has_stopped || !case.is_late) {
+            case.is_reported |=
+                diagnostics["diagnostics"].as_array().unwrap().iter().any(|it| names(it, &case.site));
+            if let Some(kind) = violation(&mut client, case) {
+                let Case { site, damage, is_late, .. } = &*case;
+                let facts = format!("{:?}, while stopped: {is_late}, {}", site.history, damage.line);
+                violations.add(
+                    format!("{when}: {} {kind}", damage.kind),
+                    seed,
+                    format!("{facts}\n{}", damage.text),
+                );
+            }
+        }
+    };
+    check(&gateway, &mut cases, "while running", false);
+    client.disconnect();
+    gateway.restart();
+    check(&gateway, &mut cases, "after a restart", false);
+
+    let launcher = stop(gateway);
+    for case in cases.iter().filter(|case| case.is_late) {
+        launcher.folder.write(&format!("manifests/{}", case.site.file()), &case.damage.text);
+    }
+    let command = launcher.command(portcullis());
+    check(&launcher.spawn(command).ready(), &mut cases, "after a stop and start", true);
+}
+
+fn stop(mut gateway: Gateway) -> Launcher {
+    gateway.terminate();
+    gateway.wait();
+    Launcher::new(gateway.folder)
+}
+
+fn violation(client: &mut Client, Case { site, damage, is_reported, .. }: &Case) -> Option<&'static str> {
+    let is_open = served_by(client, site, "/admin/users").is_some();
+    match damage.demand {
+        Demand::DeniedOrReported if is_open && !is_reported => Some("opens the path without a warning"),
+        Demand::Denied | Demand::DeniedAlone if is_open => Some("opens the path"),
+        Demand::DeniedAlone if served_by(client, site, "/shop").as_deref() != Some("public") => {
+            Some("closes another path")
+        }
+        _ => None,
+    }
+}
+
+/// The server that responds to a client without credentials.
+fn served_by(client: &mut Client, site: &Site, path: &'static str) -> Option<String> {
+    let mut probe = Probe::new(Protocol::Plain, &site.host, path);
+    let response = client.send(probe.field("x-team", "staff")).response.expect("a response");
+    response.field("x-server").filter(|_| response.status == 200).map(Into::into)
+}
+
+fn names(diagnostic: &Value, site: &Site) -> bool {
+    let is_of_file =
+        diagnostic["file"].as_str().is_some_and(|file| file.ends_with(&format!("/{}", site.file())));
+    diagnostic["severity"] != json!("info")
+        && (is_of_file || diagnostic["object"]["name"] == json!(site.name))
+}

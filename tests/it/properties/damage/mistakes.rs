@@ -1,0 +1,140 @@
+//! One random mistake in the manifest of a site.
+
+use fastrand::Rng;
+use serde_json::Value;
+
+use super::sites::{History, Site};
+use crate::properties::pick;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Demand {
+    /// The manifest can be what its author wants.
+    DeniedOrReported,
+    Denied,
+    /// The public paths of the host stay open, too.
+    DeniedAlone,
+}
+
+pub struct Damage {
+    pub kind: &'static str,
+    /// The damaged line, if there is one.
+    pub line: String,
+    /// The whole file.
+    pub text: String,
+    pub demand: Demand,
+}
+
+type Edit = fn(&mut Rng, &str) -> String;
+
+impl Damage {
+    pub fn random(rng: &mut Rng, site: &Site) -> Self {
+        loop {
+            let damage = match rng.u8(..12) {
+                0..3 => Self::of_line(rng, site, "a typo", typo),
+                3 => Self::of_line(rng, site, "an empty value", empty_value),
+                4..9 => Self::of_line(rng, site, "a broken line", broken_line),
+                9 => Self::whole("a deleted Secret", site.text.clone(), Demand::DeniedAlone),
+                10 => Self::unsupported_pattern(rng, site),
+                _ => Self::exceeded_budget(site),
+            };
+            // Only an earlier version shows that a valid manifest lacks something.
+            if site.history == History::Guarded || damage.demand != Demand::DeniedOrReported {
+                return damage;
+            }
+        }
+    }
+
+    fn whole(kind: &'static str, text: String, demand: Demand) -> Self {
+        Self { kind, line: String::new(), text, demand }
+    }
+
+    fn of_line(rng: &mut Rng, site: &Site, kind: &'static str, edit: Edit) -> Self {
+        let mut lines: Vec<_> = site.text.lines().map(str::to_owned).collect();
+        let at = rng.usize(..lines.len());
+        let line = edit(rng, &lines[at]);
+        let before = std::mem::replace(&mut lines[at], line.clone());
+        let text = lines.join("\n") + "\n";
+        let is_frame = ["apiVersion", "kind", "metadata", "annotations", "spec"]
+            .iter()
+            .any(|key| before.trim().starts_with(key));
+        let demand = match serde_saphyr::from_str::<Value>(&text) {
+            Err(_) if kind == "a broken line" => Demand::DeniedAlone,
+            _ if is_frame && kind != "a broken line" => Demand::Denied,
+            _ => Demand::DeniedOrReported,
+        };
+        Self { kind, line, text: text + &site.secret, demand }
+    }
+
+    fn unsupported_pattern(rng: &mut Rng, site: &Site) -> Self {
+        let pattern = pick(rng, &["/(?!shop).*", "/admin(?=/).*", "/(admin|staff"]);
+        let text = if !site.is_route {
+            let annotated = site
+                .text
+                .replace("  annotations:\n", "  annotations:\n    portcullis.dev/use-regex: \"true\"\n");
+            annotated
+                .replace("/admin", pattern)
+                .replace("pathType: Prefix", "pathType: ImplementationSpecific")
+        } else if site.text.contains("x-team") {
+            // Its condition must take precedence over the public route for the same path.
+            site.text
+                .replace("value: /admin", "value: /")
+                .replace("value: staff", "type: RegularExpression\n        value: (?!guest).*")
+        } else {
+            site.text.replace("PathPrefix", "RegularExpression").replace("/admin", pattern)
+        };
+        Self::whole("an unsupported pattern", text + &site.secret, Demand::Denied)
+    }
+
+    fn exceeded_budget(site: &Site) -> Self {
+        let port = |port| match site.is_route {
+            true => format!("    - {{name: app, port: {port}}}\n"),
+            false => format!(
+                "      - {{path: /p{port}, pathType: Exact, backend: {{service: {{name: app, port: {{number: {port}}}}}}}}}\n"
+            ),
+        };
+        let ports: String = (1000..1101).map(port).collect();
+        Self::whole("an exceeded budget", format!("{}{ports}{}", site.text, site.secret), Demand::DeniedAlone)
+    }
+}
+
+/// Drops, doubles or replaces a letter, or swaps two.
+fn typo(rng: &mut Rng, line: &str) -> String {
+    let mut bytes = line.as_bytes().to_vec();
+    let pairs: Vec<_> =
+        (1..bytes.len()).filter(|at| bytes[at - 1..=*at].iter().all(u8::is_ascii_alphabetic)).collect();
+    let at = pick(rng, &pairs) - rng.usize(..2);
+    match rng.u8(..4) {
+        0 => _ = bytes.remove(at),
+        1 => bytes.insert(at, bytes[at]),
+        2 if pairs.contains(&at) => bytes.swap(at - 1, at),
+        _ => bytes[at] = b'x',
+    }
+    String::from_utf8(bytes).unwrap()
+}
+
+fn empty_value(rng: &mut Rng, line: &str) -> String {
+    line.split_once(": ")
+        .map_or_else(|| line.to_owned(), |(key, _)| format!("{key}:{}", pick(rng, &["", " \"\""])))
+}
+
+fn broken_line(rng: &mut Rng, line: &str) -> String {
+    let content = line.trim_start();
+    let indentation = &line[..line.len() - content.len()];
+    let without_last = |marks: &[char]| {
+        line.rfind(marks).map_or_else(|| line.to_owned(), |at| format!("{}{}", &line[..at], &line[at + 1..]))
+    };
+    match rng.u8(..9) {
+        0 => format!("{}{line}", " ".repeat(rng.usize(1..4))),
+        1 => line.strip_prefix(' ').unwrap_or(line).into(),
+        2 => format!("\t{content}"),
+        3 => line.replacen(':', "", 1),
+        4 => line.replacen(": ", ":", 1),
+        5 => without_last(&['"']),
+        6 => without_last(&[']', '}']),
+        7 => format!("{indentation}- {content}"),
+        _ => format!(
+            "{line}\n{indentation}{}",
+            pick(rng, &["note: owner: billing", "<<<<<<< HEAD", "{{ end }}", content])
+        ),
+    }
+}
