@@ -31,6 +31,18 @@ fn a_denied_request_stays_denied_through_any_mistake() {
     violations.assert_none();
 }
 
+#[test]
+fn keep_objects_false_deletes_the_stored_manifests() {
+    let gateway = Setup::new().setting("state-dir: state").manifest(yaml([&gateway_class()])).start();
+    let stored = gateway.path("state/last-good-manifests");
+    eventually("the manifest is stored", || stored.exists());
+    let launcher = stop(gateway);
+    launcher.folder.set("keep-objects: false");
+    let command = launcher.command(portcullis());
+    let _gateway = launcher.spawn(command).ready();
+    eventually("the manifest is deleted", || !stored.exists());
+}
+
 struct Case {
     site: Site,
     damage: Damage,

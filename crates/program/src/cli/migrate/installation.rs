@@ -76,6 +76,8 @@ impl Installation {
             }
         }
         let mut batch = input.objects(&settings).await?;
+        // An object that cannot be read is reported as such, not as its stand-in.
+        batch.events.retain(|event| !matches!(event, Event::Close(_)));
         // First, so that objects of the input replace them.
         let of_chart = of_chart.iter().flat_map(|it| decode(&it.to_string()).0).map(Event::Apply);
         batch.events = of_chart.chain(batch.events).collect();
