@@ -3,6 +3,7 @@
 //! A new expression is only parsed, so that its [size](BoundedRegex::size) is known before the automaton is built.
 //! Searches are charged to the [`work`](crate::work) allowance, and find nothing once that is exhausted.
 
+mod example;
 mod lazy_dfa;
 mod probe;
 mod simulation;

@@ -162,7 +162,12 @@ fn health_check(
     let Some(service) = store.service(&key.service) else { return (None, Vec::new()) };
     let (check, mut diagnostics) =
         annotations::health_check(&key.service, &service.metadata.annotations, settings);
-    diagnostics.extend(annotations::misplaced::on_service(&service.metadata));
+    let metadata = &service.metadata;
+    diagnostics.extend(annotations::misplaced::on_service(
+        &key.service,
+        &metadata.annotations,
+        &metadata.labels,
+    ));
     let check = check.and_then(|(path, interval)| {
         let port_has_tls = match find_port(service, &key.port, PortProtocol::Tcp)? {
             Port::Listed(port) => {

@@ -28,6 +28,7 @@ mod mesh;
 mod mesh_services;
 mod misplaced;
 mod oidc;
+mod outranked;
 mod ownership;
 pub mod policies;
 mod providers;
@@ -79,6 +80,7 @@ pub use header_fields::MAX_FIELDS as MAX_HEADER_FIELDS;
 use hosts::Hosts;
 use hosts::policies::PolicyDefaults;
 use inherited_certificates::InheritedCertificates;
+pub use outranked::guarded::REASON as GUARD_OUTRANKED;
 use policies::Policies;
 use rechecks::Rechecks;
 use report::{Report, Subject};
@@ -111,6 +113,7 @@ pub struct Compiled {
     leaves: Leaves,
     rechecks: Rechecks,
     subrequests: subrequests::SubrequestIndex,
+    displaced: outranked::Displaced,
     ingress_defaults: Arc<PolicyDefaults>,
     tickets: Arc<Tickets>,
     /// The default certificate if no Secret provides one.
@@ -161,6 +164,7 @@ impl Compiled {
             leaves: Leaves::default(),
             rechecks: Rechecks::default(),
             subrequests: subrequests::SubrequestIndex::default(),
+            displaced: outranked::Displaced::new(),
             ingress_defaults: PolicyDefaults::new(&store, settings, RouteDefaults::of_settings(settings)),
             tickets: tickets.clone(),
             generated,
@@ -261,6 +265,7 @@ pub fn compile(
     }
     let gateway_hosts = next.compile_gateways(store, &classes, changes, &scope, &mut staples, now);
     next.check_subrequests(store, scope.hosts.iter().chain(&gateway_hosts));
+    next.check_guards(store, scope.hosts.iter().chain(&gateway_hosts));
     next.snapshot.has_logins = store.has_logins();
     next.snapshot.published = subrequests::published_addresses(store, settings);
     if scope.streams || streams::is_about_datagrams(store, &scope.clusters) {

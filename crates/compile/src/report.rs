@@ -40,6 +40,8 @@ pub enum Subject {
     GatewayHost(HostPattern),
     /// `auth-url` and `mirror-target` of the routes of a host.
     Subrequests(HostPattern),
+    /// Guards of a host that something else outranks.
+    Guards(HostPattern),
     /// OCSP staple of the leaf certificate with this fingerprint.
     Staple([u8; 32]),
     Object(ObjectRef),

@@ -146,6 +146,7 @@ impl Scope {
                 | Subject::TicketKeys
                 | Subject::LimitServer
                 | Subject::Subrequests(_)
+                | Subject::Guards(_)
                 | Subject::GatewayHost(_) => {}
             }
         }

@@ -3,6 +3,7 @@
 //! The result for a host depends on the hosts that its URLs name, so an index leads from those back to it.
 
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -15,8 +16,10 @@ use portcullis_base::names::{HostName, HostPattern};
 use portcullis_base::work::{self, Allowance};
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::conditions::Head;
 use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::guards::Guard;
 use portcullis_snapshot::hosts::{Host, Route, RouteAction};
 use portcullis_snapshot::redirects::RequestedUrl;
 use portcullis_snapshot::subrequests::server::Server;
@@ -102,7 +105,7 @@ impl Compiled {
 }
 
 /// A name that the pattern matches, and no other is likely to.
-fn example_name(pattern: &HostPattern) -> String {
+pub(super) fn example_name(pattern: &HostPattern) -> String {
     match pattern {
         HostPattern::Exact(name) => name.as_str().to_owned(),
         HostPattern::Wildcard(parent) => format!("any-host.{}", parent.as_str()),
@@ -110,10 +113,11 @@ fn example_name(pattern: &HostPattern) -> String {
     }
 }
 
-/// A GET of the path of a route.
+/// A GET that a route serves.
 struct Visit {
     site: SiteKey,
     host: String,
+    path: String,
     route: Arc<Route>,
 }
 
@@ -134,7 +138,12 @@ impl Check<'_> {
         for route in routes.filter(|route| {
             matches!(route.action, RouteAction::Forward(_) | RouteAction::Split(_) | RouteAction::Respond(_))
         }) {
-            let visit = Visit { site, host: example_name(&route.host), route: route.clone() };
+            let visit = Visit {
+                site,
+                host: example_name(&route.host),
+                path: route.path.to_string(),
+                route: route.clone(),
+            };
             if let Some(auth) = route.policy.authentication.service() {
                 self.subrequest(&visit, Purpose::Login(&auth.url), &auth.server, &auth.method);
             }
@@ -151,15 +160,18 @@ impl Check<'_> {
         let mut allowance = Allowance::default();
         let resolution = allowance.meter(|| {
             let (mut resolution, next) = self.resolve(visit, purpose, server, method)?;
+            let application = next.as_ref().and_then(|next| about_application(visit, next, purpose));
             if next.is_some_and(|next| self.is_endless(next)) {
                 resolution.target = Err(Fault::Loop);
             }
-            Some(resolution)
+            Some((resolution, application))
         });
         self.work_left = self.work_left.saturating_sub(work::LIMIT - allowance.left());
-        let Some(resolution) = resolution.filter(|_| !allowance.is_exhausted()) else { return };
-        if let Some((severity, reason, message)) = finding(&resolution, purpose, *server != Server::Variable)
-        {
+        let Some((resolution, application)) = resolution.filter(|_| !allowance.is_exhausted()) else {
+            return;
+        };
+        let found = finding(&resolution, purpose, *server != Server::Variable).or(application);
+        if let Some((severity, reason, message)) = found {
             let (object, field) = self.origin(&visit.route, purpose);
             self.found.push(Diagnostic { severity, file: None, object, field, reason, message });
         }
@@ -177,7 +189,7 @@ impl Check<'_> {
     /// Resolves the subrequest of a visit. Also returns the visit that it causes, if it reaches a route without DNS.
     fn resolve(
         &mut self,
-        Visit { site, host, route: from }: &Visit,
+        Visit { site, host, route: from, .. }: &Visit,
         purpose: Purpose<'_>,
         server: &Server,
         method: &Method,
@@ -217,6 +229,7 @@ impl Check<'_> {
         let next = reached.map(|it| Visit {
             site: it.site,
             host: target.as_str().to_owned(),
+            path: url.path().to_owned(),
             route: it.route.clone(),
         });
         Some((resolution, next))
@@ -332,6 +345,41 @@ fn finding(
             (Severity::Error, "SubrequestToFixedResponse", message)
         }
         (_, Ok(_), ..) => return None,
+    })
+}
+
+/// Reports an `auth-url` that a public route of the protected application answers, although no rule names its path.
+fn about_application(
+    visit: &Visit,
+    next: &Visit,
+    purpose: Purpose<'_>,
+) -> Option<(Severity, &'static str, String)> {
+    let route = &next.route;
+    let is_named = route.path.trim_end_matches(['/', '$']) == next.path.trim_end_matches('/');
+    let decides = |guard: Guard<'_>| guard.requires_identity() && !visit.route.has_guard(guard);
+    if !matches!(purpose, Purpose::Login(_)) || is_named || route.guards().any(decides) {
+        return None;
+    }
+    let is_catch_all = matches!(&*route.path, "/" | "/.*" | "/(.*)" | "/?(.*)");
+    let (protected, answering) = (visit.route.backends(), route.backends());
+    let is_protected = |backend: &&ClusterKey| {
+        // A name and a number can be the same port. If they are not, the other one has a path of its own.
+        let may_be_same = |port| is_catch_all && discriminant(port) != discriminant(&backend.port);
+        protected
+            .iter()
+            .any(|it| it.service == backend.service && (it.port == backend.port || may_be_same(&it.port)))
+    };
+    let is_front_end = is_catch_all && next.host == visit.host && !answering.is_empty();
+    (is_front_end || answering.iter().any(is_protected)).then(|| {
+        let message = format!(
+            "The URL leads to the public path {} of {} {}, which serves the application. If that answers unknown paths \
+             with 200, every client is allowed. Add a rule for the path {} to the service that authenticates.",
+            Short(&route.path),
+            route.kind,
+            route.ingress,
+            Short(&next.path)
+        );
+        (Severity::Warning, "SubrequestToApplication", message)
     })
 }
 

@@ -19,6 +19,7 @@ mod listener_sets;
 mod misplaced;
 mod mutations;
 mod objects;
+mod outranked;
 mod owners;
 mod properties;
 mod rate_limits;

@@ -43,7 +43,7 @@ pub(crate) fn translate_with(
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
     let annotations::ReadAnnotations { stated, mut references, mut diagnostics, own } =
         annotations::read(&object, &metadata.annotations, options, shared);
-    diagnostics.extend(annotations::misplaced::among_labels(&object, metadata));
+    diagnostics.extend(annotations::misplaced::among_labels(&object, &metadata.labels));
 
     let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
     for (position, rule) in ingress.rules.iter().enumerate() {

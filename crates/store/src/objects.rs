@@ -20,6 +20,7 @@ mod kinds;
 mod label_selector;
 mod metadata;
 mod namespace;
+mod near_misses;
 mod peer_authentication;
 mod pod;
 pub mod policy_document;

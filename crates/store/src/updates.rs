@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::ocsp::OcspStatus;
 use portcullis_snapshot::clusters::ClusterKey;
@@ -34,7 +34,7 @@ impl Store {
         if self.has(&object) {
             return;
         }
-        self.set_misplaced((kind, name.clone()), misplaced::above_routes(&object));
+        self.set_misplaced((kind, name.clone()), misplaced_on(&object));
         match object {
             Object::AuthorizationPolicy(new) => self.changes.policies |= self.authorization_policies.put(new),
             Object::PeerAuthentication(new) => self.changes.policies |= self.peer_authentications.put(new),
@@ -328,6 +328,21 @@ impl Store {
             }
         }
     }
+}
+
+/// Access annotations on an object above routes, where other implementations read them.
+fn misplaced_on(object: &Object) -> Vec<Diagnostic> {
+    use Kind::{Gateway, GatewayClass, IngressClass, ListenerSet, Namespace};
+    if !matches!(object.kind(), Gateway | GatewayClass | IngressClass | ListenerSet | Namespace) {
+        return Vec::new();
+    }
+    let metadata = object.metadata();
+    let about = ObjectRef::new(object.kind(), &metadata.name);
+    let mut found = misplaced::wrong_object(&about, &metadata.annotations, &metadata.labels);
+    if let Object::Gateway(gateway) = object {
+        found.extend(misplaced::in_infrastructure(&about, &gateway.service_annotations));
+    }
+    found
 }
 
 /// Aliases of the hosts of `set`.

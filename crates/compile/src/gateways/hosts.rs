@@ -1,5 +1,6 @@
 //! Hosts of listeners: which of the attached routes serve them, with which options.
 
+mod guarded;
 mod paths;
 
 use std::collections::{BTreeMap, HashMap};
@@ -30,6 +31,7 @@ use crate::Compiled;
 use crate::classes::Classes;
 use crate::client_auth::ClientAuths;
 use crate::host_wide::{HostWide, snippets};
+use crate::outranked::guarded::GuardedHost;
 use crate::ownership::{CONTESTED, NOT_OWNED, Ownership};
 use crate::report::Subject;
 use crate::reserved_fields;
@@ -70,11 +72,12 @@ impl Compiled {
                 now,
                 previous_stats: previous.stats.iter().cloned().collect(),
                 stats: HashMap::new(),
+                guarded: Vec::new(),
                 found: Vec::new(),
                 recheck_at: None,
             };
             let mut new = builder.add_to_listeners(state, classes, host, &attachments);
-            let HostBuilder { stats, mut found, recheck_at, .. } = builder;
+            let HostBuilder { stats, guarded, mut found, recheck_at, .. } = builder;
             found.sort();
             found.dedup();
             new.conflicts =
@@ -87,8 +90,12 @@ impl Compiled {
             dirty.parents.extend(affected.map(|listener| listener.parent.clone()));
             report.set(Subject::GatewayHost(host.clone()), found);
             rechecks.set(Subject::GatewayHost(host.clone()), recheck_at);
-            let new =
-                HostState { attachments: attachments.into(), stats: stats.into_iter().collect(), ..new };
+            let new = HostState {
+                attachments: attachments.into(),
+                stats: stats.into_iter().collect(),
+                guarded: guarded.into(),
+                ..new
+            };
             state::set(&mut state.hosts, host, Some(new).filter(|new| !new.attachments.is_empty()));
         }
         let ReservedFields { of_routes, hosts, .. } = &mut snapshot.reserved_fields;
@@ -128,6 +135,7 @@ struct HostBuilder<'a, 'b> {
     now: i64,
     previous_stats: HashMap<MatchKey, Arc<RouteStats>>,
     stats: HashMap<MatchKey, Arc<RouteStats>>,
+    guarded: Vec<GuardedHost>,
     found: Vec<Diagnostic>,
     recheck_at: Option<i64>,
 }
@@ -258,14 +266,15 @@ impl HostBuilder<'_, '_> {
                 let own = attachments.iter().map(|it| &*it.route);
                 let own = own.filter(|route| is_of_guests && !ownership.is_guest(&route.owner));
                 let sets: Vec<_> = own.chain(routes.iter().copied()).flat_map(|it| &it.annotated).collect();
-                served
-                    .hosts
-                    .insert(hostname.clone(), self.host(target, ownership, &sets, &routes, &closed).into());
-            } else if let Some(first) = routes.into_iter().flat_map(Candidate::all).next() {
+                let host = Arc::new(self.host(target, ownership, &sets, &routes, &closed));
+                self.note_guards(target, &host, &routes);
+                served.hosts.insert(hostname.clone(), host);
+            } else if let Some(first) = routes.iter().copied().flat_map(Candidate::all).next() {
                 let mut backend = self.passthrough(target, first);
                 if closed.iter().any(|it| it.is_beside(&first.route.owner)) {
                     backend.closed_by.get_or_insert(REFUSED_OBJECT);
                 }
+                self.report_unused(target, &backend, &routes);
                 served.backends.insert(hostname.clone(), backend.into());
             }
         }

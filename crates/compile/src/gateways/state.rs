@@ -19,6 +19,7 @@ use super::listeners::{CheckedListener, ListenerId};
 use super::occupancy::Occupancy;
 use super::parents::{Parent, Parents};
 use super::unattached::Unattached;
+use crate::outranked::guarded::GuardedHost;
 
 #[derive(Clone, Default)]
 pub(crate) struct GatewayState {
@@ -73,6 +74,7 @@ pub(super) struct HostState {
     pub attachments: Box<[Arc<Attachment>]>,
     /// Shared by all listeners, and continued in the next snapshot.
     pub stats: Box<[(MatchKey, Arc<RouteStats>)]>,
+    pub guarded: Box<[GuardedHost]>,
     /// An Ingress keeps the host on one of the listeners.
     pub is_kept: bool,
     /// Listeners that leave the host to a wider one.

@@ -7,6 +7,7 @@ use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::canary::CanaryRules;
+use portcullis_snapshot::guards::Guard;
 use portcullis_store::annotations::misplaced;
 use portcullis_store::routes::{Role, RouteSet, Rule};
 
@@ -46,7 +47,7 @@ impl<'a> Hosts<'a> {
                     None => match canaries.entry(key) {
                         Entry::Vacant(entry) => {
                             let main = claims.get(entry.key()).map(|claim| claim.set);
-                            found.extend(main.and_then(|main| unprotected(set, main)));
+                            found.extend(main.and_then(|main| self.unprotected(set, main)));
                             entry.insert(canary);
                         }
                         Entry::Occupied(entry) => {
@@ -60,36 +61,44 @@ impl<'a> Hosts<'a> {
         }
         canaries
     }
-}
 
-/// Reports an access rule, a limit or a response that only the canary has.
-fn unprotected(canary: &RouteSet, main: &RouteSet) -> Option<Diagnostic> {
-    let (own, of_main) = (&canary.effects, &main.effects);
-    let verifies_clients = |set: &RouteSet| set.host_effects.client_certificates.secret.is_some();
-    let rules = [
-        ("jwt-*", own.token.is_some() && of_main.token.is_none()),
-        ("oidc-*", own.oidc.is_some() && of_main.oidc.is_none()),
-        ("api-key-*", own.api_key.is_some() && of_main.api_key.is_none()),
-        ("auth-*", own.password.is_some() && of_main.password.is_none()),
-        ("auth-*", own.login.is_some() && of_main.login.is_none()),
-        ("*-source-range", own.sources.allowed.is_some() && of_main.sources.allowed.is_none()),
-        ("*-source-range", own.sources.denied.is_some() && of_main.sources.denied.is_none()),
-        ("auth-tls-*", verifies_clients(canary) && !verifies_clients(main)),
-        ("*limit-*", own.limits.is_some() && of_main.limits.is_none()),
-        ("fixed-response-*", own.response.is_some() && of_main.response.is_none()),
-    ];
-    let (family, _) = rules.into_iter().find(|(_, is_lost)| *is_lost)?;
-    let message = format!(
-        "The annotations {family} of a canary are not read, so requests are served without them: set them on Ingress {}.",
-        main.name()
-    );
-    Some(Diagnostic::new(
-        Severity::Warning,
-        canary.object(),
-        "metadata.annotations",
-        misplaced::REASON,
-        message,
-    ))
+    /// Reports a guard that only the canary has.
+    fn unprotected(&mut self, canary: &RouteSet, main: &RouteSet) -> Option<Diagnostic> {
+        let [(own, refusal), (of_main, None)] =
+            [canary, main].map(|set| self.policies.with_refusal(&set.effects))
+        else {
+            return None;
+        };
+        // These are not part of a policy.
+        let others = |set: &RouteSet| {
+            let host = &set.host_effects;
+            [
+                host.client_certificates.secret.as_ref().map(|_| "auth-tls-secret"),
+                host.snippet.as_ref().filter(|it| !it.is_passive()).map(|_| "server-snippet"),
+                set.effects.response.as_ref().map(|_| "fixed response"),
+            ]
+        };
+        let (defaults, _) = self.policies.with_refusal(&Arc::default());
+        let is_lost = |guard: &Guard<'_>| of_main.guards().chain(defaults.guards()).all(|it| it != *guard);
+        let lost = own.guards().find(is_lost).map(Guard::name).or(refusal);
+        let lost = lost.or_else(|| {
+            others(canary)
+                .into_iter()
+                .zip(others(main))
+                .find_map(|(own, main)| own.filter(|_| main.is_none()))
+        })?;
+        let message = format!(
+            "The access rules of a canary are not read, so requests are served without its {lost}: set them on Ingress {}.",
+            main.name()
+        );
+        Some(Diagnostic::new(
+            Severity::Warning,
+            canary.object(),
+            "metadata.annotations",
+            misplaced::REASON,
+            message,
+        ))
+    }
 }
 
 /// Why a canary cannot be used for a path.

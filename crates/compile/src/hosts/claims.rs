@@ -19,6 +19,7 @@ use portcullis_store::routes::{Role, RouteSet, Rule, RuleAction};
 use super::Hosts;
 use super::paths::{self, Key};
 use super::syntax::Syntax;
+use crate::outranked::guarded::{SAME_RULES, warning};
 use crate::residents::Residents;
 use guests::{claim_rest, outranks, remove_respellings, report_taken};
 
@@ -97,6 +98,7 @@ impl<'a> Hosts<'a> {
                 found.extend(residents.report(set, rule.field.to_string(), Severity::Warning, consequence));
             } else {
                 claim_rest(residents, &mut claims, PathClaim { set, claimed: Claimed::Rule(rule) }, found);
+                found.extend(self.outranked_default(host, set, rule, &claims));
             }
         }
         for (key, claim) in uncertain {
@@ -111,6 +113,30 @@ impl<'a> Hosts<'a> {
             );
         }
         claims
+    }
+
+    /// Reports a guard of a default backend that the rule with its requests lacks.
+    fn outranked_default(
+        &mut self,
+        host: &HostPattern,
+        set: &RouteSet,
+        rule: &Rule,
+        claims: &PathClaims<'a>,
+    ) -> Option<Diagnostic> {
+        let winner = claims.get(&(PathMatch::Prefix, "/".into())).filter(|it| it.set.name() != set.name())?;
+        let Claimed::Rule(serving @ Rule { answer: RuleAction::Forward(_), .. }) = winner.claimed else {
+            return None;
+        };
+        let (own, _) = self.policies.with_refusal(&rule.effects);
+        let (other, None) = self.policies.with_refusal(&serving.effects) else { return None };
+        let guard = own.guards().find(|guard| other.guards().all(|it| it != *guard))?;
+        Some(warning(
+            (set.object(), rule.field.to_string()),
+            guard,
+            format_args!("the default backend of host {host}"),
+            format_args!("{} ({})", winner.set.object(), serving.field),
+            SAME_RULES,
+        ))
     }
 
     pub(super) fn pattern_of(&self, (kind, path): &Key, claim: &PathClaim<'a>) -> Option<&Arc<PathPattern>> {

@@ -70,7 +70,7 @@ fn a_canary_requires_a_main_rule_with_the_same_host_and_path() {
         none("0].http.paths[2", "/only", "a.test"),
         none("1].http.paths[0", "/", "b.test"),
     ];
-    assert!(found[0].contains("auth-* of a canary are not read"), "{found:?}");
+    assert!(found[0].contains("served without its external authentication"), "{found:?}");
     assert_eq!(found[1..], expected);
     let (main, canary) = (world.route("a.test", "/").unwrap(), world.canary("/").unwrap());
     assert_eq!((canary.rules.weight, canary.rules.total, canary.rules.sticky), (20, 100, true));

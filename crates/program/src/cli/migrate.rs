@@ -28,6 +28,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
 use portcullis_base::diagnostics::Diagnostic;
+use portcullis_compile::GUARD_OUTRANKED;
 use portcullis_sources::foreign_policies;
 use portcullis_store::annotations::misplaced;
 use tokio::task::LocalSet;
@@ -106,7 +107,8 @@ impl MigrateArgs {
             written.with_context(|| format!("cannot create {}", file.display()))?;
         }
         let is_unenforced = |it: &&Diagnostic| {
-            [misplaced::REASON, misplaced::EMPTY, foreign_policies::REASON].contains(&it.reason)
+            [misplaced::REASON, misplaced::EMPTY, GUARD_OUTRANKED, foreign_policies::REASON]
+                .contains(&it.reason)
         };
         let unenforced: Vec<_> = examined.diagnostics.iter().filter(is_unenforced).cloned().collect();
         let unread = unread::unread(&examined, self.values.as_deref());

@@ -84,5 +84,5 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `/admin/` gets **400** if it [avoids the access rules](http.md#readings-of-a-path) of `/admin` that way. Set it
     /// on the object with those rules.
     "guard-path-variants": SWITCH => |stated, on| stated.route.policy.guards_variants = Some(on),
-        Closes, "`false`", "true";
+        Closes, "`false`", "true", Guard;
 };

@@ -163,7 +163,7 @@ fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
     statuses.split_whitespace().map(status).collect()
 }
 
-pub(super) const OF_AUTH_URL: Access = Access::OptionOf(&["auth-url"]);
+const OF_AUTH_URL: Access = Access::OptionOf(&["auth-url"]);
 
 pub const ROWS: &[Annotation] = annotations! {
     /// URL of a service that authenticates each request. It receives the request headers without the body. A 2xx

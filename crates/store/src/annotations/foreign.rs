@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 
 use super::spelling::{is_meant_as_prefix, read_name};
-use super::{MAX_SUGGESTIONS, NGINX_PREFIX, OWN_PREFIX, field_of_key, misplaced, row_named, service_rows};
-use crate::near_misses::words::nearest;
+use super::{MAX_SUGGESTIONS, OWN_PREFIX, field_of_key, row_named};
 
 pub const REASON: &str = "ForeignAnnotation";
 
@@ -80,29 +79,13 @@ pub(super) fn unread(
     given.take(5 * MAX_SUGGESTIONS).filter_map(|(key, _)| report(key)).take(MAX_SUGGESTIONS).collect()
 }
 
-/// Whether `key` is an annotation of Ingresses and routes, with its prefix.
-pub(super) fn is_for_routes(key: &str) -> bool {
-    matches!(key.split_once('/'), Some((OWN_PREFIX | NGINX_PREFIX, name)) if row_named(name).is_some())
-}
-
-/// The reason and message for an annotation of a Service that is meant for the gateway, but has no effect.
-pub(super) fn on_service(key: &str) -> Option<(&'static str, String)> {
-    let (prefix, name) = key.split_once('/').unwrap_or(("", key));
-    if is_for_routes(key) {
-        let message = "the annotation has no effect on a Service: move it to the Ingress or HTTPRoute";
-        return Some((misplaced::REASON, message.to_owned()));
-    }
-    let meant = nearest(name, service_rows().map(|row| row.name))?;
-    let is_wrong = (prefix, name) != (OWN_PREFIX, meant) && is_meant_as_prefix(prefix, OWN_PREFIX);
-    is_wrong.then(|| ("UnknownAnnotation", format!("unknown annotation: did you mean {OWN_PREFIX}/{meant}?")))
-}
-
 #[cfg(test)]
 mod tests {
     use portcullis_base::names::kind::Kind;
     use portcullis_base::names::object::ObjectName;
 
     use super::*;
+    use crate::annotations::NGINX_PREFIX;
 
     fn reported(keys: &[&str]) -> usize {
         let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web"));

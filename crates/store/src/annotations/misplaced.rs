@@ -4,13 +4,17 @@
 use std::collections::BTreeMap;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, Short};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
 
 use super::mistakes::Annotated;
-use super::{NGINX_PREFIX, OWN_PREFIX, field_of_key, foreign, spelling};
-use crate::objects::{Kind, Metadata, Object};
+pub use super::mistakes::EMPTY;
+use super::{NGINX_PREFIX, OWN_PREFIX, field_of_key, row_named, service_rows, spelling};
+use crate::near_misses::words::nearest;
 
 pub const REASON: &str = "MisplacedAnnotation";
-pub const EMPTY: &str = "EmptyAnnotation";
+
+type Map = BTreeMap<String, String>;
 
 /// For one object.
 const MAX_REPORTED: usize = 20;
@@ -46,12 +50,11 @@ pub(super) fn wrong_prefix(annotated: Annotated<'_>, is_reported: impl Fn(&str) 
 }
 
 /// The API server accepts most annotations as labels too.
-pub(crate) fn among_labels(object: &ObjectRef, metadata: &Metadata) -> impl Iterator<Item = Diagnostic> {
+pub(crate) fn among_labels(object: &ObjectRef, labels: &Map) -> impl Iterator<Item = Diagnostic> {
     let is_annotation = |key: &&String| {
-        foreign::is_for_routes(key)
-            || spelling::read_name(key, NGINX_PREFIX).is_some() && spelling::may_restrict(key)
+        is_for_routes(key) || spelling::read_name(key, NGINX_PREFIX).is_some() && spelling::may_restrict(key)
     };
-    metadata.labels.keys().filter(is_annotation).take(MAX_REPORTED).map(|key| {
+    labels.keys().filter(is_annotation).take(MAX_REPORTED).map(|key| {
         let (field, message) = (
             format!("metadata.labels[{}]", Short(key)),
             "a label has no effect: move it to metadata.annotations",
@@ -61,45 +64,53 @@ pub(crate) fn among_labels(object: &ObjectRef, metadata: &Metadata) -> impl Iter
 }
 
 /// Also reports annotations that restrict nothing.
-pub fn on_service(service: &Metadata) -> Vec<Diagnostic> {
-    let object = ObjectRef::new(Kind::Service, &service.name);
-    let mut found = wrong_object(&object, service);
-    let others = service.annotations.keys().filter(|key| spelling::guard(key, NGINX_PREFIX).is_none());
+pub fn on_service(service: &ObjectName, annotations: &Map, labels: &Map) -> Vec<Diagnostic> {
+    let object = ObjectRef::new(Kind::Service, service);
+    let mut found = wrong_object(&object, annotations, labels);
+    let others = annotations.keys().filter(|key| spelling::guard(key, NGINX_PREFIX).is_none());
     let others = others.filter_map(|key| {
-        let (reason, message) = foreign::on_service(key)?;
+        let (reason, message) = other_on_service(key)?;
         Some(Diagnostic::new(Severity::Warning, object.clone(), field_of_key(key), reason, message))
     });
     found.extend(others.take(MAX_REPORTED));
     found
 }
 
-/// For the objects above routes, where other implementations read access rules. Empty for all other kinds.
-pub(crate) fn above_routes(object: &Object) -> Vec<Diagnostic> {
-    use Kind::{Gateway, GatewayClass, IngressClass, ListenerSet, Namespace};
-    if !matches!(object.kind(), Gateway | GatewayClass | IngressClass | ListenerSet | Namespace) {
-        return Vec::new();
-    }
-    let about = ObjectRef::new(object.kind(), &object.metadata().name);
-    let mut found = wrong_object(&about, object.metadata());
-    if let Object::Gateway(gateway) = object {
-        // Those of other programs are meant for the load balancer.
-        let is_ours = |key: &str| spelling::read_name(key, NGINX_PREFIX).is_some();
-        let copied = guards(&gateway.service_annotations, NGINX_PREFIX, is_ours).take(MAX_REPORTED);
-        let field = |key| field_of_key(key).replacen("metadata", "spec.infrastructure", 1);
-        found.extend(copied.map(|(key, name)| belongs_on_route(&about, field(key), name)));
-    }
-    found
+/// For `spec.infrastructure.annotations` of a Gateway. Those of other programs are meant for the load balancer.
+pub(crate) fn in_infrastructure(gateway: &ObjectRef, annotations: &Map) -> Vec<Diagnostic> {
+    let is_ours = |key: &str| spelling::read_name(key, NGINX_PREFIX).is_some();
+    let field = |key| field_of_key(key).replacen("metadata", "spec.infrastructure", 1);
+    let misplaced = guards(annotations, NGINX_PREFIX, is_ours).take(MAX_REPORTED);
+    misplaced.map(|(key, name)| belongs_on_route(gateway, field(key), name)).collect()
 }
 
-fn wrong_object(object: &ObjectRef, metadata: &Metadata) -> Vec<Diagnostic> {
-    let misplaced = guards(&metadata.annotations, NGINX_PREFIX, |_| true).take(MAX_REPORTED);
+/// For objects whose annotations never restrict access.
+pub(crate) fn wrong_object(object: &ObjectRef, annotations: &Map, labels: &Map) -> Vec<Diagnostic> {
+    let misplaced = guards(annotations, NGINX_PREFIX, |_| true).take(MAX_REPORTED);
     let misplaced = misplaced.map(|(key, name)| belongs_on_route(object, field_of_key(key), name));
-    misplaced.chain(among_labels(object, metadata)).collect()
+    misplaced.chain(among_labels(object, labels)).collect()
+}
+
+/// Whether `key` is an annotation of Ingresses and routes, with its prefix.
+fn is_for_routes(key: &str) -> bool {
+    matches!(key.split_once('/'), Some((OWN_PREFIX | NGINX_PREFIX, name)) if row_named(name).is_some())
+}
+
+/// The reason and message for an annotation of a Service that is meant for the gateway, but has no effect.
+fn other_on_service(key: &str) -> Option<(&'static str, String)> {
+    let (prefix, name) = key.split_once('/').unwrap_or(("", key));
+    if is_for_routes(key) {
+        let message = "the annotation has no effect on a Service: move it to the Ingress or HTTPRoute";
+        return Some((REASON, message.to_owned()));
+    }
+    let meant = nearest(name, service_rows().map(|row| row.name))?;
+    let is_wrong = (prefix, name) != (OWN_PREFIX, meant) && spelling::is_meant_as_prefix(prefix, OWN_PREFIX);
+    is_wrong.then(|| ("UnknownAnnotation", format!("unknown annotation: did you mean {OWN_PREFIX}/{meant}?")))
 }
 
 /// Those of the `selected` keys that look like a guard, each with its name.
 fn guards<'a>(
-    annotations: &'a BTreeMap<String, String>,
+    annotations: &'a Map,
     prefix: &'a str,
     selected: impl Fn(&str) -> bool,
 ) -> impl Iterator<Item = (&'a str, &'static str)> {
@@ -124,8 +135,6 @@ fn warning(object: &ObjectRef, field: String, advice: &str) -> Diagnostic {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_base::names::object::ObjectName;
-
     use super::*;
     use crate::annotations::rows;
 

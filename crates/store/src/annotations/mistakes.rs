@@ -8,6 +8,8 @@ use super::row::{Access, Annotation, CLOSES, OnInvalid};
 use super::spelling::{self, NearMiss};
 use super::{MAX_SUGGESTIONS, OWN_PREFIX, field_of_key, row_named};
 
+pub const EMPTY: &str = "EmptyAnnotation";
+
 /// The annotations of an object, which are read under `prefix` and [`OWN_PREFIX`].
 #[derive(Clone, Copy)]
 pub(super) struct Annotated<'a> {
@@ -85,7 +87,7 @@ impl<'a> Annotated<'a> {
                 "The value is empty, so the default applies ({}): set it, or remove the annotation.",
                 row.default
             );
-            self.warning(key, super::misplaced::EMPTY, message)
+            self.warning(key, EMPTY, message)
         })
     }
 

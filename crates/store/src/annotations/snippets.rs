@@ -10,10 +10,9 @@ use portcullis_settings::snippets::request_text::unknown_variables;
 use portcullis_settings::snippets::{Context, Origin, Snippet};
 use portcullis_snapshot::client_auth::VerifyClient;
 
-use super::external_auth::OF_AUTH_URL;
 use super::row::{
-    Access::Guard, Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid, OnInvalid::Closes, Reader,
-    annotations,
+    Access::Guard, Access::OptionOf, Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid,
+    OnInvalid::Closes, Reader, annotations,
 };
 use super::stated::Stated;
 use super::{backend_tls, client_certificates};
@@ -144,5 +143,5 @@ pub const ROWS: &[Annotation] = annotations! {
             note("auth-snippet", &owned, stated);
             stated.login.snippet = Some(owned.0.into());
         },
-        Closes, "none", "proxy_set_header X-Tenant $host;", OF_AUTH_URL;
+        Closes, "none", "proxy_set_header X-Tenant $host;", OptionOf(&["auth-url"]);
 };

@@ -2,8 +2,7 @@
 
 use portcullis_base::diagnostics::quoted;
 
-use super::{Diagnostics, Element, Field, Kind, Metadata, Object, ObjectName, entries};
-use crate::near_misses;
+use super::{Diagnostics, Element, Field, Kind, Metadata, Object, ObjectName, entries, near_misses};
 
 /// Result of decoding one document.
 pub enum Decoded {

@@ -170,6 +170,8 @@ topics! {
         ClientCaExpired: "Certificates in `ca.crt` for clients are expired or not yet valid.", "Replace them.";
         ClientCaMissing: "Client certificates cannot be verified without a CA.",
             "Set `auth-tls-secret` to a Secret with `ca.crt`.";
+        GuardOutranked: "Another route, a `location` or TLS passthrough serves the requests without this access rule.",
+            "Give that the same rule, or change its path or host.";
         InvalidClientCa: "The CA for client certificates is invalid.", "Correct `ca.crt` and `ca.crl`.";
         InvalidClientCredentials: "The Secret of a login is incomplete or invalid.",
             "Correct its keys; see [login](login.md).";
@@ -191,6 +193,8 @@ topics! {
             "Give its path a route without that annotation.";
         SubrequestRouteIgnored: "The URL matches a younger route of another namespace, which is not used.",
             "If you trust it, add it to `subrequest-namespaces`.";
+        SubrequestToApplication: "`auth-url` leads to a public route of the application, whose 200 allows every client.",
+            "Give its path a rule to the authentication service.";
         SubrequestToFixedResponse: "`auth-url` leads to a fixed 2xx response, so requests get 500.",
             "Point it to the authentication service.";
         SubrequestToOtherNamespace: "The URL leads to a route of another namespace.",

@@ -13,7 +13,7 @@ use crate::routes::{Class, Owner, Role, RouteSet};
 /// Returns `None` for a route without such annotations.
 pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> {
     let object = ObjectRef::new(owner.kind, &owner.name);
-    let mut ignored: Vec<_> = annotations::misplaced::among_labels(&object, metadata).collect();
+    let mut ignored: Vec<_> = annotations::misplaced::among_labels(&object, &metadata.labels).collect();
     let mut supported = metadata.annotations.clone();
     supported.retain(|key, _| {
         let hint = match key.split_once('/').map(|(prefix, name)| (prefix, alternative_to(name))) {

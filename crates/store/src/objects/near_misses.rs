@@ -1,9 +1,9 @@
-//! Fields that the decoders of objects ignore.
+//! Warnings about fields that the decoders ignore. They never change what is served.
 
-use portcullis_base::diagnostics::quoted;
+use portcullis_base::diagnostics::{Diagnostic, quoted};
 
-use super::words::{field_advice, nearest};
-use crate::objects::{Diagnostics, Element, Field};
+use super::{Diagnostics, Element, Field, Kind, Object};
+use crate::near_misses::words::{field_advice, nearest};
 
 /// The fields of `ObjectMeta`.
 const METADATA: &str = "name namespace annotations labels creationTimestamp deletionGracePeriodSeconds \
@@ -13,6 +13,22 @@ const SERVICE_SPEC: &str = "type externalName ports selector allocateLoadBalance
     externalIPs externalTrafficPolicy healthCheckNodePort internalTrafficPolicy ipFamilies ipFamilyPolicy \
     loadBalancerClass loadBalancerIP loadBalancerSourceRanges publishNotReadyAddresses sessionAffinity \
     sessionAffinityConfig trafficDistribution";
+
+/// `object` was decoded from `document`.
+pub(super) fn of_object(object: &Object, document: &Element<'_>) -> Vec<Diagnostic> {
+    let (root, mut found) = (Field::root(document), Diagnostics::new());
+    found.enter(object.kind(), &object.metadata().name);
+    match object.kind() {
+        Kind::ConfigMap => outline(&root, &["data", "binaryData", "immutable"], &mut found),
+        Kind::EndpointSlice => outline(&root, &["addressType", "endpoints", "ports"], &mut found),
+        Kind::Ingress => outline(&root, &["spec", "status"], &mut found),
+        Kind::Secret => secret(&root, &mut found),
+        Kind::Service => service(&root, &mut found),
+        kind if kind.is_route() => route(&root, &mut found),
+        _ => {}
+    }
+    found.into_list()
+}
 
 /// Reports the fields for which there is advice. Others may be newer than `known`, or hold YAML anchors.
 fn misspelled<'a>(
@@ -32,12 +48,12 @@ fn misspelled<'a>(
 const MAX_UNKNOWN: usize = 20;
 
 /// The top level, which has the fields `own`, and the metadata.
-pub fn outline(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
+fn outline(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
     misspelled(root, ["apiVersion", "kind", "metadata"].iter().chain(own).copied(), found);
     misspelled(&root.member("metadata"), METADATA.split(' '), found);
 }
 
-pub fn route(root: &Field<'_>, found: &mut Diagnostics) {
+fn route(root: &Field<'_>, found: &mut Diagnostics) {
     outline(root, &["spec", "status"], found);
     let spec = root.member("spec");
     if spec.get("parentRefs").is_none() && spec.get("useDefaultGateways").is_none() {
@@ -45,7 +61,7 @@ pub fn route(root: &Field<'_>, found: &mut Diagnostics) {
     }
 }
 
-pub fn service(root: &Field<'_>, found: &mut Diagnostics) {
+fn service(root: &Field<'_>, found: &mut Diagnostics) {
     const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
     outline(root, &["spec", "status"], found);
     let spec = root.member("spec");
@@ -70,7 +86,7 @@ pub fn service(root: &Field<'_>, found: &mut Diagnostics) {
     }
 }
 
-pub fn secret(root: &Field<'_>, found: &mut Diagnostics) {
+fn secret(root: &Field<'_>, found: &mut Diagnostics) {
     // `-----BEGIN` in base64, once and twice.
     const ENCODED: [(&str, &str, &str); 2] = [
         (

@@ -1,0 +1,114 @@
+//! Requests that a route or a location matches, and that more specific rules are unlikely to.
+
+use std::fmt::Write;
+
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Method};
+use portcullis_base::message::Request;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::work;
+use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::locations::LocationPath;
+use portcullis_snapshot::conditions::ValueMatch;
+use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::paths::PathMatch;
+
+/// Segments that no rule names.
+const BELOW: &str = "/q0/q1";
+
+/// Work units to build and route an example.
+const COST: usize = 500;
+
+pub(super) struct Example {
+    pub path: String,
+    pub request: Request<()>,
+    /// The path is the start of those that the route matches, and so stands for no others.
+    is_start: bool,
+}
+
+impl Example {
+    /// Whether a rule that wins this request is a deliberate exception. The arguments are the stems of the paths.
+    pub fn is_exception(&self, winner: &str, guarded: &str) -> bool {
+        winner.len() + usize::from(self.is_start) > guarded.len()
+    }
+}
+
+/// Empty if there is no example for an expression.
+pub(super) fn of_route(host: &Host, kind: PathMatch, route: &Route) -> Vec<Example> {
+    let below = |path: &str| format!("{}{BELOW}", path.trim_end_matches('/'));
+    let paths = match kind {
+        PathMatch::Exact => vec![route.path.to_string()],
+        PathMatch::Prefix | PathMatch::Text => vec![below(&route.path), route.path.to_string()],
+        PathMatch::Pattern => {
+            let mut patterns = host.routes.patterns().take_while(|_| work::spend(4));
+            let Some((text, pattern)) = patterns.find(|(text, _)| **text == *route.path) else {
+                return Vec::new();
+            };
+            let start = pattern.regex().map_or_else(|| Some(text.to_owned()), |regex| regex.example());
+            let paths = start.into_iter().map(absolute).flat_map(|start| [below(&start), start]);
+            paths.filter(|path| pattern.matches(path)).collect()
+        }
+    };
+    let Some(request) = request_for(route).filter(|_| work::spend(COST + route.path.len())) else {
+        return Vec::new();
+    };
+    let example = |(index, path)| Example { path, request: request.clone(), is_start: index > 0 };
+    paths.into_iter().enumerate().map(example).collect()
+}
+
+/// For the locations of the host's snippet that forward.
+pub(super) fn of_locations(host: &Host) -> Vec<Example> {
+    let mut open: Vec<&Snippet> =
+        host.location_route.as_ref().and(host.snippet.as_deref()).into_iter().collect();
+    let mut examples = Vec::new();
+    while let Some(snippet) = open.pop() {
+        open.extend(snippet.locations.iter().map(|location| &*location.snippet));
+        for location in snippet.locations.iter().filter(|it| it.snippet.pass.is_some() && work::spend(COST)) {
+            let path = match &location.path {
+                LocationPath::Exact(path) | LocationPath::Prefix { path, .. } => Some(path.to_string()),
+                LocationPath::Pattern(pattern) => pattern.example().map(absolute),
+            };
+            examples.extend(path.map(|path| Example { path, request: Request::new(()), is_start: false }));
+        }
+    }
+    examples
+}
+
+fn absolute(path: String) -> String {
+    if path.starts_with('/') { path } else { format!("/{path}") }
+}
+
+/// Meets the conditions of the route, and no others.
+fn request_for(route: &Route) -> Option<Request<()>> {
+    let mut request = Request::new(());
+    // No match can name this method.
+    *request.method_mut() = Method::from_bytes(b"OTHER").ok()?;
+    if route.kind == Kind::GrpcRoute {
+        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    }
+    let Some(conditions) = route.conditional.as_ref().map(|it| &it.conditions) else { return Some(request) };
+    if let Some(method) = &conditions.method {
+        *request.method_mut() = method.clone();
+    }
+    for (name, wanted) in &conditions.headers {
+        request.headers_mut().insert(name, HeaderValue::try_from(value(wanted)?).ok()?);
+    }
+    let mut target = "/?".to_owned();
+    for (name, wanted) in &conditions.query {
+        for (text, end) in [(&**name, '='), (&value(wanted)?, '&')] {
+            text.bytes().try_for_each(|byte| write!(target, "%{byte:02X}")).ok()?;
+            target.push(end);
+        }
+    }
+    *request.uri_mut() = target.parse().ok()?;
+    Some(request)
+}
+
+fn value(wanted: &ValueMatch) -> Option<String> {
+    let value = match wanted {
+        ValueMatch::Exact(text) => text.to_string(),
+        ValueMatch::Pattern(pattern) => pattern.example()?,
+        ValueMatch::Any => String::new(),
+    };
+    work::spend(COST + value.len()).then_some(value)
+}

@@ -1,0 +1,44 @@
+//! Hosts with guards, and the warning about one that is outranked.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::paths::PathMatch;
+
+pub const REASON: &str = "GuardOutranked";
+
+pub(crate) const SAME_RULES: &str = "Give that the same access rules, or change one of the two";
+
+/// A host of Ingresses or of one listener, with the ports on which its guards are meant to apply.
+pub(crate) struct GuardedHost {
+    pub host: Arc<Host>,
+    pub sites: Vec<SiteKey>,
+    /// Matches that `host` lacks, because an earlier one takes all their requests.
+    pub hidden: Vec<(PathMatch, Arc<Route>)>,
+}
+
+pub(crate) fn has_guards(host: &Host) -> bool {
+    host.routes.iter().flat_map(Route::with_alternatives).any(|route| guards(host, route).next().is_some())
+}
+
+/// A closed route has an error of its own.
+pub(super) fn guards<'a>(host: &'a Host, route: &'a Route) -> impl Iterator<Item = Guard<'a>> {
+    route.guards().chain(host.guards()).filter(|guard| !matches!(guard, Guard::Closed(_)))
+}
+
+/// `requests` are those that `guard` is meant for.
+pub(crate) fn warning(
+    (object, field): (ObjectRef, String),
+    guard: Guard<'_>,
+    requests: impl Display,
+    winner: impl Display,
+    advice: &str,
+) -> Diagnostic {
+    let message =
+        format!("The {} for {requests} is bypassed: {winner} takes precedence. {advice}.", guard.name());
+    Diagnostic::new(Severity::Warning, object, field, REASON, message)
+}

@@ -1,0 +1,102 @@
+//! The route that forwards an example request.
+
+use std::iter::successors;
+use std::sync::Arc;
+
+use portcullis_settings::snippets::Snippet;
+use portcullis_settings::snippets::locations::{self, LocationBlock, LocationPath};
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
+use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::{Host, HttpsRedirect, Passthrough, Route, RouteAction};
+
+use super::examples::Example;
+
+pub(super) struct Winner<'a> {
+    pub route: &'a Route,
+    pub via: Via<'a>,
+}
+
+pub(super) enum Via<'a> {
+    Route(&'a Host),
+    /// A `location` of the host's snippet.
+    Location(&'a Host, &'a LocationBlock),
+    /// The connection is relayed.
+    Passthrough,
+}
+
+/// The hosts whose routes can serve `name` on a site.
+pub(super) fn hosts<'a>(snapshot: &'a Snapshot, site: SiteKey, name: &str) -> Vec<&'a Arc<Host>> {
+    match snapshot.listener(site, Some(name)) {
+        Some(listener) => listener.serving(Some(name)).collect(),
+        None => snapshot.hosts.find(name).filter(|_| !matches!(site, SiteKey::Own(_))).into_iter().collect(),
+    }
+}
+
+impl<'a> Winner<'a> {
+    /// `None` if the request reaches no backend.
+    pub fn of(snapshot: &'a Snapshot, site: SiteKey, name: &str, example: &Example) -> Option<Self> {
+        let Example { path, request, .. } = example;
+        let (host, route) = match snapshot.listener(site, Some(name)) {
+            Some(listener) if listener.mode == ListenerMode::Http => {
+                listener.find(Some(name), path, request).map(|found| (found.host, found.route))?
+            }
+            Some(listener) => return Self::relayed(listener.backends.covering(Some(name)).next()?),
+            None => {
+                let host = snapshot.hosts.find(name).filter(|_| !matches!(site, SiteKey::Own(_)))?;
+                if let Some(passthrough) = host.passthrough.as_ref().filter(|_| site == SiteKey::Https) {
+                    return Self::relayed(passthrough);
+                }
+                (host, host.routes.find(path))
+            }
+        };
+        let has_snippet = route.is_none_or(|route| route.policy.redirect != HttpsRedirect::Exempt);
+        let Some(outer) = host.location_for(path, route).filter(|_| has_snippet) else {
+            return route.filter(|route| forwards(route)).map(|route| Self { route, via: Via::Route(host) });
+        };
+        let location =
+            successors(Some(outer), |it| locations::find(&it.snippet.locations, path, None)).last()?;
+        let route = host.location_route.as_ref().filter(|it| !matches!(it.action, RouteAction::Refuse(_)))?;
+        let is_open = location.snippet.pass.is_some() && !location.snippet.is_internal;
+        is_open.then_some(Self { route, via: Via::Location(host, location) })
+    }
+
+    fn relayed(Passthrough { route, closed_by, .. }: &'a Passthrough) -> Option<Self> {
+        (closed_by.is_none() && forwards(route)).then_some(Self { route, via: Via::Passthrough })
+    }
+
+    /// The copies of a rule for several listeners share their counters.
+    pub fn is_rule_of(&self, route: &Route) -> bool {
+        !matches!(self.via, Via::Location(..)) && Arc::ptr_eq(&self.route.stats, &route.stats)
+    }
+
+    /// `allow` and `deny` of a location stand for an address list.
+    pub fn has_guard(&self, guard: Guard<'_>) -> bool {
+        let own = match self.via {
+            Via::Location(_, location)
+                if matches!(guard, Guard::Addresses(_)) && !location.snippet.access.is_empty() =>
+            {
+                return true;
+            }
+            Via::Route(own) | Via::Location(own, _) => Some(own),
+            Via::Passthrough => None,
+        };
+        self.route.has_guard(guard) || own.is_some_and(|own| own.guards().any(|it| it == guard))
+    }
+}
+
+fn forwards(route: &Route) -> bool {
+    matches!(route.action, RouteAction::Forward(_) | RouteAction::Split(_))
+}
+
+/// At any depth.
+pub(super) fn has_location(snippet: &Snippet, location: &LocationBlock) -> bool {
+    snippet.locations.iter().any(|it| it.path == location.path || has_location(&it.snippet, location))
+}
+
+pub(super) fn path_of(location: &LocationBlock) -> &str {
+    match &location.path {
+        LocationPath::Exact(path) | LocationPath::Prefix { path, .. } => path,
+        LocationPath::Pattern(pattern) => pattern.as_str(),
+    }
+}
