@@ -42,9 +42,10 @@ impl Reader {
             }
             Self::Express => path.to_ascii_lowercase(),
             Self::Flask => format!("/{}", decoded(path).trim_start_matches('/')),
-            Self::Apache => resolved(&decoded(path)),
+            // It resolves dots before and after it decodes slashes.
+            Self::Apache => resolved(&decoded(&resolved(&path.replace("%2e", ".")))),
             Self::Fastify => decoded(&before_semicolon(path)),
-            Self::TomcatBehindNginx => Self::Tomcat.read(&Self::Apache.read(path)),
+            Self::TomcatBehindNginx => Self::Tomcat.read(&resolved(&decoded(path))),
         }
     }
 }
