@@ -29,6 +29,7 @@ const WITHOUT_CASE: &[&str] = &[
     "api-key-",
     "backend-mtls",
     "fixed-response-",
+    "guard-path-variants",
     "issue-certificate",
     "jwt-",
     "limit-key",

@@ -303,7 +303,8 @@ pub(super) const GENERAL: &[General] = &[
         request: "/a/../b",
         message: "The backend gets the path without dot segments, and a rewrite keeps %2F. ingress-nginx forwards \
                   dot segments, and a rewrite decodes %2F. It also matches rules against the decoded path; here, a \
-                  request gets 400 if that would select other access rules.",
+                  request gets 400 if that, the path without ;parameters, or a rewrite to the same Service would \
+                  avoid access rules.",
     },
     General {
         reason: "NoUpgradeToHttp",
