@@ -12,7 +12,7 @@ use super::access::SourceRanges;
 use super::auth_filter::AuthService;
 use super::authentication::AuthRule;
 use super::client_auth::ClientAuth;
-use super::hosts::{Host, REFUSED_PATH, Route, RouteAction, RoutePolicy};
+use super::hosts::{Host, REFUSED_OBJECT, REFUSED_PATH, Route, RouteAction, RoutePolicy};
 use super::limits::Limits;
 use super::paths::PathMap;
 
@@ -123,9 +123,10 @@ impl Route {
         self.guards().find(|guard| !other.has_guard(*guard))
     }
 
-    /// `guard-path-variants`. An invalid value counts as set.
+    /// `guard-path-variants`. It counts as set if its value or the whole object is refused.
     pub fn guards_variants(&self) -> bool {
-        self.policy.guards_variants || self.action == RouteAction::Refuse("guard-path-variants")
+        self.policy.guards_variants
+            || matches!(self.action, RouteAction::Refuse("guard-path-variants" | REFUSED_OBJECT))
     }
 
     pub fn has_guard(&self, guard: Guard<'_>) -> bool {

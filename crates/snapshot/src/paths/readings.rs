@@ -2,6 +2,7 @@
 
 use std::iter;
 
+use memchr::memchr2;
 use portcullis_base::work;
 
 use super::canonical::{PathError, assembled_path};
@@ -55,7 +56,7 @@ fn before_semicolon(text: &str) -> &str {
 /// `false` if [`readings`] has none.
 #[inline]
 pub fn may_have_readings(path: &str) -> bool {
-    path.bytes().fold(false, |found, byte| found | (byte == b'%') | (byte == b';'))
+    memchr2(b'%', b';', path.as_bytes()).is_some()
 }
 
 /// The canonical forms of all other paths that `steps` lead to, in any order and combination: a request can pass
