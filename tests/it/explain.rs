@@ -88,11 +88,12 @@ fn predicts_the_status_of_real_requests() {
 
 #[test]
 fn predicts_the_status_for_every_pair_of_access_rules() {
+    type Annotations<'a> = &'a [(&'a str, &'a str)];
     const KEY: &str = "0123456789-of-ann";
     let (backend, issuer, provider) = (Backend::echo(), Issuer::start(), Provider::start());
     let login = provider.issuer();
     // The service allows all: `explain` cannot know its decision.
-    let rules: [(&[(&str, &str)], Option<String>); 7] = [
+    let rules: [(Annotations, Option<String>); 7] = [
         (&[("allowlist-source-range", "127.0.0.1")], None),
         (&[("allowlist-source-range", "192.0.2.0/24")], None),
         (&[("api-key-secret", "keys")], Some(format!("X-API-Key: {KEY}"))),

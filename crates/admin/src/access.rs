@@ -8,7 +8,7 @@ use portcullis_snapshot::access::{Networks, SourceRanges};
 use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::client_auth::{ClientAuth, VerifyClient};
 use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::hosts::{RouteAction, RoutePolicy};
 use portcullis_snapshot::oidc::OidcLogin;
 use portcullis_snapshot::subrequests::server::Server;

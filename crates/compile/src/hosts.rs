@@ -23,7 +23,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::work;
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::ClusterMap;
-use portcullis_snapshot::guards::GuardIndex;
+use portcullis_snapshot::hosts::guards::GuardIndex;
 use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_snapshot::paths::{PathMap, PathMatch};
 use portcullis_snapshot::redirects::{Location, Redirect};

@@ -19,7 +19,7 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::conditions::Head;
 use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::hosts::{Host, Route, RouteAction};
 use portcullis_snapshot::redirects::RequestedUrl;
 use portcullis_snapshot::subrequests::server::Server;

@@ -1,5 +1,7 @@
 //! Hosts and their routes.
 
+pub mod guards;
+
 use std::collections::BTreeMap;
 use std::iter::successors;
 use std::sync::Arc;
@@ -18,12 +20,12 @@ use portcullis_settings::snippets::variables::decoded_path;
 use portcullis_telemetry::route_stats::RouteStats;
 use portcullis_tls::policy::TlsPolicy;
 
+use self::guards::GuardIndex;
 use super::canary::CanaryRules;
 use super::client_auth::ClientAuth;
 use super::clusters::ClusterKey;
 use super::conditions::{Conditions, Head};
 use super::fixed_response::FixedResponse;
-use super::guards::GuardIndex;
 use super::paths::PathMap;
 use super::redirects::Redirect;
 use super::rewrites::Rewrite;

@@ -29,7 +29,6 @@ pub mod fixed_response;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod gateways;
-pub mod guards;
 mod handshake;
 pub mod host_tree;
 pub mod hosts;

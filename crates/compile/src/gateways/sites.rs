@@ -6,7 +6,7 @@ use std::sync::Arc;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::clusters::ClusterMap;
 use portcullis_snapshot::gateways::{Listener, ListenerMode, SiteKey, UdpListener};
-use portcullis_snapshot::guards::GuardIndex;
+use portcullis_snapshot::hosts::guards::GuardIndex;
 use portcullis_snapshot::hosts::{Host, RouteAction};
 use portcullis_snapshot::paths::PathMap;
 use portcullis_store::Store;

@@ -7,7 +7,7 @@ use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::canary::CanaryRules;
-use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_store::annotations::misplaced;
 use portcullis_store::routes::{Role, RouteSet, Rule};
 

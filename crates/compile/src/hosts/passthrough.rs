@@ -7,7 +7,7 @@ use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::authentication::AuthRule;
-use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction};
 use portcullis_snapshot::paths::{PathMap, PathMatch};
 use portcullis_store::annotations;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::clusters::ClusterMap;
-use portcullis_snapshot::guards::GuardIndex;
+use portcullis_snapshot::hosts::guards::GuardIndex;
 use portcullis_snapshot::hosts::{Host, HostOwner};
 use portcullis_snapshot::paths::PathMap;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_snapshot::paths::PathMatch;
 

@@ -7,7 +7,7 @@ use portcullis_settings::snippets::Snippet;
 use portcullis_settings::snippets::locations::{self, LocationBlock, LocationPath};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
-use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::hosts::{Host, HttpsRedirect, Passthrough, Route, RouteAction};
 
 use super::examples::Example;

@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::guards::Guard;
 use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::passwords::PasswordAuth;
 use tokio::task::yield_now;
 

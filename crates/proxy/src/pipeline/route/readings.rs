@@ -5,7 +5,7 @@ use std::ptr;
 use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::guards::Guard;
+use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::hosts::{Host, Route};
 use portcullis_snapshot::paths::canonical_path;
 use portcullis_snapshot::paths::readings::{Step, may_have_readings, readings, variants};

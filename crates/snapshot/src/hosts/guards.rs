@@ -8,13 +8,13 @@ use std::sync::Arc;
 use portcullis_settings::snippets::Snippet;
 use portcullis_settings::snippets::access_rules::Satisfy;
 
-use super::access::SourceRanges;
-use super::auth_filter::AuthService;
-use super::authentication::AuthRule;
-use super::client_auth::ClientAuth;
-use super::hosts::{Host, REFUSED_OBJECT, REFUSED_PATH, Route, RouteAction, RoutePolicy};
-use super::limits::Limits;
-use super::paths::PathMap;
+use super::{Host, REFUSED_OBJECT, REFUSED_PATH, Route, RouteAction, RoutePolicy};
+use crate::access::SourceRanges;
+use crate::auth_filter::AuthService;
+use crate::authentication::AuthRule;
+use crate::client_auth::ClientAuth;
+use crate::limits::Limits;
+use crate::paths::PathMap;
 
 /// A request that has passed a guard has also passed an equal one.
 #[derive(Clone, Copy, PartialEq)]
