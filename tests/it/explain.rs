@@ -88,7 +88,7 @@ fn predicts_the_status_of_real_requests() {
 
 #[test]
 fn predicts_the_status_for_every_pair_of_access_rules() {
-    type Annotations<'a> = &'a [(&'a str, &'a str)];
+    type Annotations<'a> = &'a [(&'static str, &'a str)];
     const KEY: &str = "0123456789-of-ann";
     let (backend, issuer, provider) = (Backend::echo(), Issuer::start(), Provider::start());
     let login = provider.issuer();

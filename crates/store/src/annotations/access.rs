@@ -4,8 +4,7 @@ use portcullis_settings::snippets::access_rules::Satisfy;
 
 use super::readers::{NETWORKS, NETWORKS_EXAMPLE, ROUTE_SECRET, SWITCH};
 use super::row::{
-    Access, Access::Guard, Access::GuardWith, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored,
-    Reader, annotations,
+    Access, Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations,
 };
 
 const IS_DIGEST: Reader<bool> = Reader {
@@ -68,7 +67,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// It must be in the namespace of the Ingress. If it is missing or has no users, all
     /// requests get 503. Each worker verifies one slow hash at a time and caches the result.
     "auth-secret": ROUTE_SECRET => |stated, secret| stated.auth.secret = Some(secret),
-        Ignored, "no users", "users", GuardWith("auth-type");
+        Ignored, "no users", "users", Guard;
     /// Format of the Secret: `auth-file` has all users in the key `auth`, one per line; `auth-map` has one key per
     /// user, with the hash as value.
     "auth-secret-type": FORMAT => |stated, is_map| stated.auth.is_map = is_map,

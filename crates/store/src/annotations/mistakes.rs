@@ -94,19 +94,13 @@ impl<'a> Annotated<'a> {
     /// Annotations that lack the one that they belong to.
     pub fn incomplete(self) -> impl Iterator<Item = Diagnostic> {
         self.rows().filter(|(.., is_set)| *is_set).filter_map(move |(key, row, _)| {
-            let message = match row.access? {
-                Access::GuardWith(other) if !self.is_set(other) => format!(
-                    "{} is enforced without {other}, but ingress-nginx would ignore it: set {other}, for example to {}.",
-                    row.name,
-                    row_named(other)?.example
-                ),
-                Access::OptionOf(guards) if !guards.iter().any(|name| self.is_set(name)) => format!(
-                    "{} has no effect without {}: set that, or remove the annotation.",
-                    row.name,
-                    guards.join(" or ")
-                ),
-                Access::Guard | Access::GuardWith(_) | Access::OptionOf(_) => return None,
-            };
+            let Access::OptionOf(guards) = row.access? else { return None };
+            if guards.iter().any(|name| self.is_set(name)) {
+                return None;
+            }
+            let (option, guards) = (row.name, guards.join(" or "));
+            let message =
+                format!("{option} has no effect without {guards}: set that, or remove the annotation.");
             Some(self.warning(key, "IncompleteAnnotation", message))
         })
     }

@@ -55,8 +55,6 @@ pub(super) use annotations;
 pub enum Access {
     /// Without it, more requests reach the backend.
     Guard,
-    /// A guard that ingress-nginx applies only together with this annotation.
-    GuardWith(&'static str),
     /// Has no effect unless one of these annotations is set.
     OptionOf(&'static [&'static str]),
 }
@@ -157,7 +155,7 @@ impl<T> Reader<T> {
 
 impl Annotation {
     pub fn is_guard(&self) -> bool {
-        matches!(self.access, Some(Access::Guard | Access::GuardWith(_)))
+        matches!(self.access, Some(Access::Guard))
     }
 
     /// Whether `text` counts as a value. Whitespace does if an invalid value restricts access.

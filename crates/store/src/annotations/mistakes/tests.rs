@@ -164,11 +164,7 @@ fn empty_guards_are_reported() {
 fn an_option_without_its_guard_is_reported() {
     let mut checked = Vec::new();
     for row in rows() {
-        let others = match &row.access {
-            Some(Access::GuardWith(other)) => std::slice::from_ref(other),
-            Some(Access::OptionOf(guards)) => guards,
-            Some(Access::Guard) | None => continue,
-        };
+        let Some(Access::OptionOf(others)) = row.access else { continue };
         let [key, _] = keys(row.name);
         assert_eq!(reasons(&[(&key, row.example)]), ["IncompleteAnnotation"], "{key}");
         for other in others {
@@ -178,5 +174,5 @@ fn an_option_without_its_guard_is_reported() {
         }
         checked.push(row.name);
     }
-    assert!(["auth-secret", "auth-realm", "auth-signin", "limit-key"].iter().all(|it| checked.contains(it)));
+    assert!(["auth-realm", "auth-signin", "limit-key"].iter().all(|it| checked.contains(it)));
 }
