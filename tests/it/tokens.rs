@@ -202,7 +202,10 @@ fn bad_configuration_closes_the_route_and_says_why() {
             "scheme is not http",
         ),
         (with("n3", "jwt-required-claims", "role != guest"), "jwt-required-claims must be"),
-        (with("n4", "jwt-required-claim", "role = admin"), "did you mean jwt-required-claims?"),
+        (
+            with("n4", "jwt-required-claim", "role = admin"),
+            "did you mean portcullis.dev/jwt-required-claims?",
+        ),
         (with("n5", "jwt-claim-headers", "Host: sub"), "jwt-claim-headers must be"),
         (with("n6", "jwt-ca-secret", "absent"), "Secret default/absent does not exist"),
     ];

@@ -287,6 +287,9 @@ impl Diagnostics {
             self.list.last_mut().filter(|it| it.severity == Severity::Error && it.object.as_ref() == about);
         if let Some(last) = last {
             last.message.push_str("; the last valid version of the object stays in use, if there is one");
+            if about.is_some_and(|it| matches!(it.kind, Kind::Ingress | Kind::HttpRoute | Kind::GrpcRoute)) {
+                last.message.push_str(". Otherwise the paths that it names get 503");
+            }
         }
     }
 

@@ -135,7 +135,7 @@ fn invalid_objects_are_identified_by_name() {
         assert!(
             diagnostic
                 .message
-                .ends_with("; the last valid version of the object stays in use, if there is one")
+                .contains("; the last valid version of the object stays in use, if there is one")
         );
     }
     let (object, diagnostics) =

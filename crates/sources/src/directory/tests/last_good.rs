@@ -55,7 +55,7 @@ async fn an_invalid_object_keeps_its_last_valid_version() {
         let (object, named, message) = fixture.until_diagnostic(reason).await;
         assert_eq!((object.as_ref(), &*named), (Some(&shop), field));
         assert!(
-            message.ends_with("; the last valid version of the object stays in use, if there is one"),
+            message.ends_with("stays in use, if there is one. Otherwise the paths that it names get 503"),
             "{message}"
         );
         assert_eq!(fixture.host().as_deref(), Some("shop.test"), "{reason}");
