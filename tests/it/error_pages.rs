@@ -164,7 +164,10 @@ fn a_protected_application_renders_no_page_for_a_client_that_it_is_hidden_from()
         .ingress(&ingress("snippet", &[("server-snippet", "deny all;")]))
         .ingress(&of_api("snippet-api", "snippet.example", &by_app))
         .ingress(&ingress("apart", &[errors, ("default-backend", "pages"), closed]))
-        .ingress(&ingress("public", &[]))
+        .ingress(&ingress(
+            "public",
+            &[("configuration-snippet", "deny 192.0.2.1; if ($arg_a) { return 403; }")],
+        ))
         .ingress(&of_api("public-api", "public.example", &[&by_app[..], &[office]].concat()))
         .start();
     for (name, status) in

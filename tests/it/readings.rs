@@ -124,6 +124,53 @@ fn the_author_of_a_rewrite_may_lead_to_a_protected_path_but_the_client_may_not()
 }
 
 #[test]
+fn a_rewrite_passes_no_block_and_no_stricter_rule_than_that_of_the_settings() {
+    let web = Backend::echo();
+    let language = |name, path, service| {
+        let ingress = Ingress::new(name, "a.example").path("ImplementationSpecific", path, service);
+        ingress.annotation("rewrite-target", "/$1")
+    };
+    let routes = [
+        route("admin", "Prefix", "/admin", &[OFFICE]),
+        route("moved", "Prefix", "/moved", &[("temporal-redirect", "https://b.example/")]),
+        route("script", "Prefix", "/app", &[("server-snippet", "location /old { return 302 /; }")]),
+        language("en", "/en/(.*)", "web"),
+        language("de", "/de/(.*)", "empty").annotation("default-backend", "web"),
+    ];
+    let setup = site(&web, &routes).service("empty", &[]).setting("whitelist-source-range: 127.0.0.0/8");
+    assert_statuses(
+        &setup.start(),
+        &[
+            ("/en/a", 200),
+            ("/de/a", 200),
+            ("/en/admin", 400),
+            ("/de/admin", 400),
+            ("/en/moved", 400),
+            ("/en/old", 400),
+        ],
+    );
+}
+
+#[test]
+fn a_redirect_to_the_usual_address_of_a_page_is_no_guard() {
+    let web = Backend::echo();
+    let redirects = "if ($uri = /) { return 302 /app; } rewrite ^(/.+)/$ $1 permanent;";
+    let routes = [
+        route("app", "Prefix", "/app", &[("server-snippet", redirects)]),
+        route("admin", "Exact", "/admin", &[OFFICE]),
+    ];
+    assert_statuses(
+        &site(&web, &routes).start(),
+        &[
+            ("/api/queues/%2F", 200),
+            ("/login/;jsessionid=1", 200),
+            ("/;jsessionid=1", 200),
+            ("/admin%2F", 400),
+        ],
+    );
+}
+
+#[test]
 fn an_internal_redirect_may_name_a_file_with_escapes() {
     let files = Backend::echo();
     let head = "HTTP/1.1 200 OK\r\nX-Accel-Redirect: /files/a%2Cb;c.pdf\r\nContent-Length: 0\r\n\r\n";

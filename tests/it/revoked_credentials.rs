@@ -93,6 +93,16 @@ fn a_removed_key_ends_only_its_own_requests() {
 }
 
 #[test]
+fn a_key_that_is_removed_with_its_route_ends_its_requests() {
+    let web = endless();
+    let gateway =
+        Setup::new().service("web", &[web.address()]).named("a.yaml", &keys("keys", &["ann"])).start();
+    let _ann = Open::with_key(&gateway, "ann", true);
+    gateway.write("a.yaml", &secret("other", ""));
+    wait_for(&gateway, &web, 1, 0);
+}
+
+#[test]
 fn a_removed_or_changed_password_ends_its_requests_but_a_new_salt_does_not() {
     let web = endless();
     let users = |lines: &[(&str, &str)]| {

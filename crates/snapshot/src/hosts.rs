@@ -403,11 +403,6 @@ impl RouteAction {
         matches!(self, Self::Forward(_) | Self::Split(_))
     }
 
-    /// Whether all clients get an error.
-    pub fn is_denial(&self) -> bool {
-        self.is_closed() || matches!(self, Self::Respond(response) if response.status.as_u16() >= 400)
-    }
-
     pub fn is_closed(&self) -> bool {
         matches!(self, Self::Fail | Self::Refuse(_))
     }

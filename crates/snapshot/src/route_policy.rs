@@ -100,6 +100,8 @@ options! {
         redirect: HttpsRedirect = HttpsRedirect::Never,
         /// The route serves ACME challenges: no snippet applies, and it stays open if its host is closed.
         is_challenge: bool = false,
+        /// The object itself, and not only a setting, requires an allowed address or authentication.
+        states_identity: bool = false,
         protocol: BackendProtocol = BackendProtocol::Http1,
         persistence: Persistence = Persistence::KeepAlive,
         /// `X-Accel-Redirect` in a response is followed, and `X-Accel-*` is removed, unless `headers` say otherwise.

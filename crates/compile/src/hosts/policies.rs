@@ -169,6 +169,7 @@ impl<'a> RoutePolicies<'a> {
         };
         let missing = contents::resolve(effects, self.store, self.settings, &mut policy).err();
         let mut refusal = effects.refusal.or(missing);
+        policy.states_identity = effects.sources.allowed.is_some() || !policy.authentication.is_empty();
         let is_global = effects.login.is_none() && effects.global_login.unwrap_or(true);
         match self.global_auth.as_ref().filter(|_| is_global) {
             None => {}

@@ -115,7 +115,7 @@ impl ClientConnection {
             context.scripted.as_deref(),
             &mut context.record,
         )?;
-        let rewritten = rewrite::plan(&request, &destination.route, &mut context.scripted)?;
+        let rewritten = rewrite::plan(&request, &destination, &mut context.scripted)?;
         let target = rewritten.and_then(|rewritten| rewritten.target).or_else(|| Some(request.uri().clone()));
         Ok(Forwarding { cluster: destination.cluster, target })
     }

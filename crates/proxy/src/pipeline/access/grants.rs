@@ -45,10 +45,13 @@ pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
     }
 }
 
-/// An exchange outlasts its route, and the removal of all guards from it.
+/// An exchange outlasts the removal of all guards, but not that of its route: nothing could revoke it afterwards.
 async fn holds(pipeline: &Pipeline, grant: &Grant) -> bool {
     let current = pipeline.worker.with_snapshot(|snapshot| current_route(snapshot, grant));
-    let Some(route) = current.filter(|route| !Arc::ptr_eq(route, &grant.route)) else { return true };
+    let Some(route) = current else { return false };
+    if Arc::ptr_eq(&route, &grant.route) {
+        return true;
+    }
     let rules = &route.policy.authentication;
     let of_key = grant.api_key.zip(rules.api_key()).map(|(key, auth)| auth.keys.contains(key));
     let of_user = match grant.user.as_ref().zip(rules.password()) {

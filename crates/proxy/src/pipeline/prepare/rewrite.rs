@@ -7,6 +7,7 @@ use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::rewrites::RewriteError;
 use portcullis_telemetry::reasons::Reason;
 
+use super::destination::Destination;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::X_FORWARDED_PREFIX;
 use crate::pipeline::receive::request::ClientRequest;
@@ -27,7 +28,7 @@ pub struct Rewritten {
 #[inline]
 pub fn plan(
     request: &ClientRequest<'_>,
-    route: &Route,
+    Destination { route, cluster, .. }: &Destination,
     scripted: &mut Option<Box<Scripted>>,
 ) -> Result<Option<Box<Rewritten>>, Box<Refusal>> {
     if route.rewrite.is_none() && scripted.is_none() {
@@ -47,7 +48,7 @@ pub fn plan(
         let written = || written.or_else(|| written_path(route, scripted.as_deref()));
         let worker = &request.visitor().connection.pipeline.worker;
         worker.with_snapshot(|snapshot| {
-            readings::check_rewritten(request, snapshot, route, target.path(), written)
+            readings::check_rewritten(request, snapshot, route, &cluster.key.service, target.path(), written)
         })?;
     }
     Ok(Some(Box::new(rewritten)))

@@ -22,6 +22,7 @@ use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::fields::{self, OutgoingFields};
 use crate::pipeline::forward::send::send;
 use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::route::readings;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::upstream::SelectedBackend;
 use crate::upstream::body::ResponseBody;
@@ -47,7 +48,7 @@ pub struct ErrorPage {
     route: Arc<Route>,
     /// The request has passed the guards of the route and its host.
     is_admitted: bool,
-    /// Those for the name of the request that have guards.
+    /// Those for the name of the request whose guards could hide the default backend.
     hosts: Vec<Arc<Host>>,
     method: Method,
     /// Of the client.
@@ -81,7 +82,14 @@ impl ErrorPage {
         let connection = request.visitor().connection;
         let hosts = connection.pipeline.worker.with_snapshot(|snapshot| {
             let hosts = snapshot.hosts_for(connection.site, request.host());
-            hosts.filter(|host| host.guard_index.has_guards).cloned().collect()
+            // The rules for addresses and the snippets of `/` can only be evaluated with the request.
+            let is_open = |host: &Host| {
+                let root = service.and_then(|service| start_page(host, service));
+                (is_admitted || host.client_auth.is_none())
+                    && root.is_some_and(|root| !Arc::ptr_eq(&root.policy, &route.policy) || !is_admitted)
+                    && readings::is_root_open(request, snapshot, host, route)
+            };
+            hosts.filter(|host| host.guard_index.has_guards && !is_open(host)).cloned().collect()
         });
         let (route, method) = (route.clone(), request.method().clone());
         Some(Box::new(Self { pages, route, is_admitted, hosts, method, target, fields }))
@@ -143,10 +151,7 @@ impl ErrorPage {
                 || !self.is_admitted && host.guards().next().is_some()
         };
         self.hosts.iter().any(|host| {
-            let is_start_page = |root: &&Arc<Route>| root.rewrite.is_none() && root.conditional.is_none();
-            let root =
-                host.routes.find("/").filter(is_start_page).filter(|root| root.is_in_front_of(service));
-            if let Some(root) = root {
+            if let Some(root) = start_page(host, service) {
                 return has_unpassed(host, root);
             }
             let routes = host.routes.iter().flat_map(Route::with_alternatives);
@@ -164,4 +169,10 @@ impl ErrorPage {
         writer.set(&HeaderName::from_static("x-original-uri"), Some(self.target.clone()));
         writer.set(&HOST, host);
     }
+}
+
+/// The route that serves `/` of `service` as `/` of the host.
+fn start_page<'a>(host: &'a Host, service: &ObjectName) -> Option<&'a Arc<Route>> {
+    let root = host.routes.find("/")?;
+    (root.rewrite.is_none() && root.conditional.is_none() && root.is_in_front_of(service)).then_some(root)
 }

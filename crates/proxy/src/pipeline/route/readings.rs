@@ -4,6 +4,9 @@
 use std::ptr;
 use std::sync::Arc;
 
+use http::Uri;
+use http::header::LOCATION;
+use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::hosts::{Host, Route};
@@ -73,12 +76,13 @@ fn check_all(
     }
 }
 
-/// Checks the rewritten `path` for the backend of `route`. `written` returns it without the parts from the request:
-/// the author of a rewrite may lead to a protected path, but the client must not.
+/// Checks the rewritten `path` with which `route` forwards to `service`. `written` returns it without the parts from
+/// the request: the author of a rewrite may lead to a protected path, but the client must not.
 pub fn check_rewritten(
     request: &ClientRequest<'_>,
     snapshot: &Snapshot,
     route: &Route,
+    service: &ObjectName,
     path: &str,
     written: impl FnOnce() -> Option<String>,
 ) -> Result<(), Box<Refusal>> {
@@ -91,11 +95,18 @@ pub fn check_rewritten(
     all.push(path.into_owned());
     all.extend(Vec::from_iter(all.iter().flat_map(|path| served.guarded_variants(path))));
 
-    let is_reached = |path: &String| served.shares_backend(path) && served.is_beyond(path, &written);
+    let is_reached = |path: &String| served.belongs_to(path, service) && served.is_beyond(path, &written);
     if all.iter().any(is_reached) {
         return Err(ambiguous("the path is rewritten to one with access rules: request that path"));
     }
     Ok(())
+}
+
+/// Whether the client would get `/` of the host without credentials. Its certificate is not considered.
+pub fn is_root_open(request: &ClientRequest<'_>, snapshot: &Snapshot, host: &Host, route: &Route) -> bool {
+    let root = Served { request, snapshot, host, rule: route }.rehearse("/");
+    let has_filter = root.guards().any(|guard| matches!(guard, Guard::Filter(_)));
+    matches!(root, Rehearsal::Routed(.., Requirement::Nothing)) && !root.is_blocked() && !has_filter
 }
 
 fn has_guards(request: &ClientRequest<'_>, snapshot: &Snapshot) -> bool {
@@ -122,8 +133,8 @@ struct Served<'a> {
 /// What the stage `route` does with a path.
 enum Rehearsal<'a> {
     Unrouted,
-    /// By a snippet.
-    Answered(Box<Refusal>),
+    /// By a snippet. A redirect within the host has its path.
+    Answered(Option<String>),
     Routed(&'a Host, Arc<Route>, Requirement),
 }
 
@@ -135,12 +146,26 @@ impl<'a> Served<'a> {
 
     /// Routes the request as if the client had sent `path`. Snippets run too, because they can guard a path.
     fn rehearse(&self, path: &str) -> Rehearsal<'a> {
+        let rehearsal = self.run_snippets(path);
+        let Rehearsal::Answered(Some(location)) = &rehearsal else { return rehearsal };
+        // A redirect to the usual address of a page keeps no client from it.
+        let toggled = path.strip_suffix('/').map_or_else(|| format!("{path}/"), str::to_owned);
+        match self.find(path) {
+            (Some(host), Some(route)) if path == "/" => {
+                Rehearsal::Routed(host, route.clone(), addresses::requirement(self.request, route, None))
+            }
+            _ if *location == toggled => self.run_snippets(&toggled),
+            _ => rehearsal,
+        }
+    }
+
+    fn run_snippets(&self, path: &str) -> Rehearsal<'a> {
         let (view, route) = matching::find_path(self.request, self.snapshot, path);
         let Some(host) = view.rules else { return Rehearsal::Unrouted };
         let has_snippet = host.snippet.is_some() || route.is_some_and(|route| route.policy.snippet.is_some());
         let mut scripted = has_snippet.then(|| Scripted::for_path(self.request, path));
         let route = match snippets::at_host(&view, route, &mut scripted) {
-            (_, Some(answer)) => return Rehearsal::Answered(answer),
+            (_, Some(answer)) => return self.answered(*answer),
             (None, None) => return Rehearsal::Unrouted,
             (Some(route), None) => route,
         };
@@ -150,8 +175,15 @@ impl<'a> Served<'a> {
                 let requirement = addresses::requirement(self.request, &route, scripted.as_deref());
                 Rehearsal::Routed(host, route, requirement)
             }
-            Err(answer) => Rehearsal::Answered(answer),
+            Err(answer) => self.answered(*answer),
         }
+    }
+
+    fn answered(&self, answer: Refusal) -> Rehearsal<'a> {
+        let location = answer.into_response(None).headers_mut().take(LOCATION);
+        let location = location.and_then(|location| Uri::try_from(location.as_bytes()).ok());
+        let own = location.filter(|url| url.host() == self.request.origin().0.as_deref());
+        Rehearsal::Answered(own.map(|url| url.path().to_owned()))
     }
 
     /// On a listener, a request can fall through to a wider host.
@@ -191,36 +223,44 @@ impl<'a> Served<'a> {
         configured.flat_map(|paths| variants(path, paths)).filter(is_guarded).collect()
     }
 
-    /// Whether the rules of the host assign `path` to a Service that the request goes to.
-    fn shares_backend(&self, path: &str) -> bool {
+    /// Whether the rules of the host assign `path` to `service`. A rule without a backend leaves that to the next one.
+    fn belongs_to(&self, path: &str, service: &ObjectName) -> bool {
         let (Some(host), Some(_)) = self.find(path) else { return false };
         let mut rules = host.all_routes_for(path, self.request.head().into()).into_iter();
-        let assigning = rules.find(|rule| rule.action.forwards() || rule.action.is_closed());
-        assigning.is_some_and(|rule| self.rule.backends().iter().any(|own| rule.is_in_front_of(&own.service)))
+        let assigning = rules
+            .find(|rule| rule.action.forwards() || !rule.withheld.is_empty() || rule.is_in_front_of(service));
+        assigning.is_some_and(|rule| rule.is_in_front_of(service))
     }
 
     /// Whether `path` is protected in a way that neither the request nor the path `written` is.
     fn is_beyond(&self, path: &str, written: &str) -> bool {
-        let is_refusal = |rehearsal: &Rehearsal<'_>| match rehearsal {
-            Rehearsal::Unrouted => false,
-            Rehearsal::Answered(answer) => answer.status().is_client_error(),
-            Rehearsal::Routed(_, route, needed) => *needed == Requirement::Denied || route.action.is_denial(),
-        };
         let reached = self.rehearse(path);
-        let other = if let Rehearsal::Routed(_, route, _) = &reached { Some(route) } else { None };
+        let unpassed = || reached.guards().filter(|it| it.requires_identity() && !self.rule.has_guard(*it));
+        if !reached.is_blocked() && unpassed().next().is_none() {
+            return false;
+        }
         // A rule with credentials of its own is another entrance to the whole Service.
-        let is_own =
-            |guard: Guard<'_>| guard.requires_identity() && other.is_none_or(|it| !it.has_guard(guard));
-        let unpassed = other.into_iter().flat_map(|route| route.guards());
-        let mut unpassed =
-            unpassed.filter(|guard| guard.requires_identity() && !self.rule.has_guard(*guard)).peekable();
-        if self.rule.guards().any(is_own) || !is_refusal(&reached) && unpassed.peek().is_none() {
+        let policy = &self.rule.policy;
+        let is_own = |guard: Guard<'_>| guard.requires_identity() && reached.guards().all(|it| it != guard);
+        if (policy.states_identity || policy.auth_filters.is_some()) && policy.guards().any(is_own) {
             return false;
         }
         let written = format!("/{}", written.split('?').next().unwrap_or(written).trim_start_matches('/'));
         let intended = self.rehearse(&canonical_path(&written).unwrap_or("/".into()));
-        let is_intended =
-            |guard| matches!(&intended, Rehearsal::Routed(_, route, _) if route.has_guard(guard));
-        is_refusal(&reached) && !is_refusal(&intended) || !unpassed.all(is_intended)
+        reached.is_blocked() && !intended.is_blocked()
+            || unpassed().any(|guard| intended.guards().all(|it| it != guard))
+    }
+}
+
+impl Rehearsal<'_> {
+    fn guards(&self) -> impl Iterator<Item = Guard<'_>> {
+        let route = if let Self::Routed(_, route, _) = self { Some(route) } else { None };
+        route.into_iter().flat_map(|route| route.guards())
+    }
+
+    /// Whether no credential would get the request to a backend.
+    fn is_blocked(&self) -> bool {
+        matches!(self, Self::Answered(_) | Self::Routed(.., Requirement::Denied))
+            || self.guards().any(|guard| matches!(guard, Guard::Answer(_) | Guard::Closed(_)))
     }
 }
