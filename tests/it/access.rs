@@ -186,6 +186,40 @@ fn an_escape_does_not_lead_past_the_rules_of_a_path() {
 }
 
 #[test]
+fn a_guard_that_is_lost_with_its_object_or_its_value_is_logged() {
+    let backend = Backend::echo();
+    let guarded = |name, host| {
+        let ingress = Ingress::new(name, host).path("Prefix", "/admin", "web");
+        ingress.annotation("denylist-source-range", "127.0.0.1").yaml()
+    };
+    let public = Ingress::new("web", "a.example").path("Prefix", "/", "web").yaml();
+    let all = [public.clone(), guarded("alone", "b.example"), guarded("beside", "a.example")].concat();
+    let gateway = Setup::new().service("web", &[backend.address()]).named("site.yaml", &all).start();
+    let warnings =
+        || Vec::from_iter(gateway.log().lines().filter(|it| it.contains("GuardRemoved")).map(String::from));
+    gateway.write("site.yaml", &public);
+    gateway.apply("whitelist-source-range: 192.0.2.0/24");
+    eventually("the list applies", || gateway.client().get("a.example", "/").status == 403);
+    gateway.set("whitelist-source-range: []");
+    eventually("both warnings", || warnings().len() == 2);
+    let all = warnings().concat();
+    assert!(all.contains("default/beside") && all.contains("whitelist-source-range"), "{all}");
+}
+
+#[test]
+fn a_missing_semicolon_does_not_swallow_a_guard() {
+    let backend = Backend::echo();
+    for (snippet, status) in [
+        ("access_log off deny all;", 503),
+        ("proxy_buffering off return 403;", 503),
+        ("add_header X-Frame-Options deny always;", 200),
+    ] {
+        let gateway = Gateway::in_front_of(backend.address(), &[("configuration-snippet", snippet)], &[]);
+        assert_eq!(gateway.client().get("a.example", "/").status, status, "{snippet}");
+    }
+}
+
+#[test]
 fn a_client_cannot_invalidate_the_address_that_a_trusted_proxy_appends() {
     let backend = Backend::echo();
     let gateway =
@@ -220,9 +254,9 @@ fn a_mistake_in_the_yaml_of_annotations_opens_no_route() {
         )
     };
     let cases = [
-        (format!("[{KEY}: 192.0.2.1]"), 404),
-        (format!("{KEY}:192.0.2.1"), 404),
-        (format!("{{{KEY}:192.0.2.1}}"), 404),
+        (format!("[{KEY}: 192.0.2.1]"), 503),
+        (format!("{KEY}:192.0.2.1"), 503),
+        (format!("{{{KEY}:192.0.2.1}}"), 503),
         (format!("{{{KEY}: 10}}"), 503),
         ("{portcullis.dev/api-key-secret: null}".into(), 200),
     ];

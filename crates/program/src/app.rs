@@ -14,6 +14,7 @@ mod edits;
 mod handover;
 mod http3;
 mod issuers;
+mod lost_guards;
 mod port_thread;
 mod ports;
 mod publish;

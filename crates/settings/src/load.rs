@@ -321,6 +321,17 @@ const RESTRICTIONS: &[&str] = &[
     "location-snippet",
 ];
 
+/// Returns the keys of the settings that restricted access `before` and are empty `now`.
+pub fn removed_restrictions(before: &Settings, now: &Settings) -> Vec<&'static str> {
+    if std::ptr::eq(before, now) {
+        return Vec::new();
+    }
+    let default = Settings::default();
+    let is_set = |field: &Field, settings| (field.get)(settings) != (field.get)(&default);
+    let fields = RESTRICTIONS.iter().chain(&["global-auth-url"]).filter_map(|key| field(key));
+    fields.filter(|field| is_set(field, before) && !is_set(field, now)).map(|field| field.key).collect()
+}
+
 const CLOSED: &str = "All requests get 503 until this is corrected.";
 
 /// Whether Kubernetes set the variable: for a Service `portcullis-http`, containers in its namespace get variables

@@ -179,6 +179,8 @@ impl Store {
 
     /// For a deleted object.
     pub(crate) fn forget(&mut self, key: &ObjectKey) {
+        let guarded = self.last_good(key).map(|version| version.guarded_paths()).filter(|it| !it.is_empty());
+        self.changes.deleted_guards.extend(guarded.map(|paths| (key.clone(), paths)));
         self.ledger.forget(key);
         self.set_removed_guard(key, None);
         self.set_refusal(key, None);

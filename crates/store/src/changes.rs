@@ -9,6 +9,9 @@ use portcullis_base::names::HostPattern;
 use portcullis_snapshot::clusters::ClusterKey;
 
 use super::objects::{Kind, ObjectName};
+use super::routes::gateway::ObjectKey;
+
+pub type GuardedPath = (HostPattern, Box<str>);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Changes {
@@ -48,6 +51,8 @@ pub struct Changes {
     pub refusals: HashSet<(Kind, ObjectName)>,
     /// Gateways, ListenerSets, classes and Namespaces that have access annotations, or no longer do.
     pub misplaced: HashSet<(Kind, ObjectName)>,
+    /// Deleted Ingresses and routes that had a guard, with some of their hosts and paths.
+    pub deleted_guards: Vec<(ObjectKey, Vec<GuardedPath>)>,
     /// The zone of the Node changed. `all_hosts` is then set too.
     pub zone: bool,
     /// TCP or UDP services were added, removed or changed.

@@ -21,7 +21,7 @@ use portcullis_base::regex::{BoundedRegex, Bounds, Options, RegexError};
 use self::conditions::condition;
 use self::declarations::{Declarations, named_groups};
 use self::statements::assign_groups;
-use super::access_rules::MethodRule;
+use super::access_rules::{AccessRules, MethodRule};
 use super::error::{Cause, Causes};
 use super::locations::{LocationBlock, LocationPath};
 use super::places::{self, Place};
@@ -93,6 +93,16 @@ pub(super) fn read(
     Ok(Snippet { variables: declared.names, left_out, gaps, services, ..snippet })
 }
 
+/// The directive that denies requests and has become a part of `arguments`, because a semicolon is missing.
+fn swallowed_guard<'a>(arguments: &[&'a str]) -> Option<&'a str> {
+    let is_guard = |pair: &&[&str]| match **pair {
+        ["allow" | "deny", who] => AccessRules::default().add(true, who).is_some(),
+        ["return", status] => status.len() == 3 && status.bytes().all(|byte| byte.is_ascii_digit()),
+        _ => false,
+    };
+    arguments.windows(2).find(is_guard)?.first().copied()
+}
+
 impl<'a> Reader<'a> {
     fn new(context: Context, outer: Context, scope: &'a Scope<'a>, findings: &'a mut Findings) -> Self {
         let snippet = Snippet::default();
@@ -103,6 +113,11 @@ impl<'a> Reader<'a> {
         for Directive { name, arguments, block } in directives {
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             (self.lacks_variable, self.excess) = (false, None);
+            if let Some(swallowed) = swallowed_guard(&arguments) {
+                let instead = "it is an argument of the directive before it: end that one with a semicolon";
+                self.findings.causes.add(Cause::Directive { name: swallowed.into(), instead });
+                continue;
+            }
             let outcome = match block {
                 Some(block) => self.with_block(name, &arguments, block),
                 None => self.simple(name, &arguments),

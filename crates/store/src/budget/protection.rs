@@ -42,7 +42,7 @@ impl<'a> Protection<'a> {
             places.push(Place::Host(&rules.host));
             places.extend(rules.rules.iter().chain(&set.default).map(|rule| Place::Path {
                 host: Some(&rules.host),
-                path: &rule.path,
+                path: as_compared(&rule.path, rule.path_type == PathType::Prefix),
                 is_exact: rule.path_type == PathType::Exact,
                 conditions: 0,
             }));
@@ -96,6 +96,18 @@ impl<'a> Protection<'a> {
         self.common.is_empty() && self.single.is_empty()
     }
 
+    /// The protected paths, with their hosts.
+    pub fn paths(&self) -> impl Iterator<Item = (&'a HostPattern, &'a str)> {
+        let of_route =
+            self.places.iter().find_map(|it| if let Place::Host(host) = it { Some(*host) } else { None });
+        self.places.iter().chain(self.single.iter().map(|(_, place)| place)).filter_map(move |place| {
+            match place {
+                Place::Path { host, path, .. } => Some((host.or(of_route)?, *path)),
+                Place::Host(_) | Place::Parent(..) | Place::Listener(..) => None,
+            }
+        })
+    }
+
     /// Leaves out the values of guards, and the annotations whose name is not `wanted`.
     pub fn outline(mut self, wanted: impl Fn(&str) -> bool) -> Self {
         self.common.retain(|guard| wanted(guard.name));
@@ -112,7 +124,8 @@ impl<'a> Protection<'a> {
     /// Describes the first guard that `other` lacks, or lacks in some place.
     pub fn beyond(&self, other: &Self) -> Option<String> {
         let first = self.common.first().or(self.single.first().map(|(guard, _)| guard))?;
-        if let Some(guard) = self.common.iter().find(|guard| !other.common.contains(guard)) {
+        if let Some(guard) = self.common.iter().find(|guard| !other.common.iter().any(|it| it.is_like(guard)))
+        {
             return Some(guard.name.into());
         }
         let single: HashSet<_> = other.single.iter().cloned().collect();
@@ -129,6 +142,11 @@ impl<'a> Protection<'a> {
     }
 }
 
+/// A prefix matches the same requests with and without a final slash.
+fn as_compared(path: &str, is_prefix: bool) -> &str {
+    path.strip_suffix('/').filter(|bare| is_prefix && !bare.is_empty()).unwrap_or(path)
+}
+
 pub(super) fn is_unknown(host: &HostPattern) -> bool {
     matches!(host, HostPattern::Exact(name) if name.as_str() == UNKNOWN_HOST)
 }
@@ -142,7 +160,8 @@ impl<'a> Place<'a> {
         conditions.method.hash(&mut hasher);
         conditions.headers.iter().for_each(|(name, value)| (name, text(value)).hash(&mut hasher));
         conditions.query.iter().for_each(|(name, value)| (name, text(value)).hash(&mut hasher));
-        let (path, is_exact) = (matched.path.trim_end_matches('('), matched.kind == PathMatch::Exact);
+        let path = as_compared(matched.path.trim_end_matches('('), matched.kind == PathMatch::Prefix);
+        let is_exact = matched.kind == PathMatch::Exact;
         Self::Path { host: None, path, is_exact, conditions: hasher.finish() }
     }
 

@@ -13,6 +13,7 @@ use super::closed;
 use super::cost::{Cost, Measure};
 use super::protection::{Protection, is_unknown};
 use super::routes;
+use crate::changes::GuardedPath;
 use crate::guard_annotations;
 use crate::routes::gateway::{GatewayRoute, ObjectKey};
 use crate::routes::path_patterns::{PathPatterns, SharedPatterns};
@@ -86,6 +87,11 @@ impl Version {
             Self::Ingress(set) => Self::Ingress(closed::ingress(set).into()),
             Self::Route(route) => Self::Route(closed::route(route).into()),
         }
+    }
+
+    /// The first few.
+    pub(super) fn guarded_paths(&self) -> Vec<GuardedPath> {
+        self.restrictions().paths().take(16).map(|(host, path)| (host.clone(), path.into())).collect()
     }
 
     pub(super) fn is_closed(&self) -> bool {

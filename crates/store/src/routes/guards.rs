@@ -13,6 +13,13 @@ pub struct NamedGuard {
 const ABBREVIATED: &str = "<refused>";
 
 impl NamedGuard {
+    /// The allowlist has two names.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        let name =
+            |it: &Self| if it.name == "whitelist-source-range" { "allowlist-source-range" } else { it.name };
+        name(self) == name(other) && self.digest == other.digest
+    }
+
     /// `service` is the name in its `backendRef`.
     pub fn external_auth(service: &str) -> Self {
         Self { name: "ExternalAuth", digest: digest(service) }

@@ -1,0 +1,42 @@
+//! Warns when requests lose their guard and no object is left to report it on. A file that is cut off or emptied looks
+//! like an intended removal.
+
+use portcullis_base::diagnostics::{ObjectRef, quoted};
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_settings::load::removed_restrictions;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::SiteKey;
+use portcullis_store::Changes;
+
+const REASON: &str = "GuardRemoved";
+
+/// `snapshot` is the result of `changes`, and its predecessor had the settings `before`.
+pub(super) fn report(changes: &Changes, before: &Settings, snapshot: &Snapshot) {
+    for field in removed_restrictions(before, &snapshot.settings) {
+        tracing::warn!(
+            field,
+            reason = REASON,
+            "The setting is now empty. If that is not intended, restore it."
+        );
+    }
+    for ((kind, name), paths) in &changes.deleted_guards {
+        if let Some((host, path)) = paths.iter().find(|(host, path)| is_open(snapshot, host, path)) {
+            tracing::warn!(
+                object = %ObjectRef::new(*kind, name),
+                reason = REASON,
+                "The object is deleted, and path {} of host {host} is now served without its access rules. If that is \
+                 not intended, restore it.",
+                quoted(path)
+            );
+        }
+    }
+}
+
+fn is_open(snapshot: &Snapshot, host: &HostPattern, path: &str) -> bool {
+    let name = host.to_string();
+    [SiteKey::Http, SiteKey::Https].into_iter().any(|site| {
+        let route = snapshot.hosts_for(site, Some(&name)).find_map(|host| host.routes.find(path));
+        route.is_some_and(|route| !route.restricts_access())
+    })
+}
