@@ -181,7 +181,7 @@ fn mapped_ports_serve_tcp_and_udp_on_the_shared_address() {
     let listeners = "listeners: [{name: tcp, protocol: TCP, port: 53}, {name: udp, protocol: UDP, port: 53},
                      {name: unmapped, protocol: TCP, port: 54}]";
     let tcp_route =
-        |metadata| http_route(metadata, &format!("{{{TO_WEB}}}")).replace("HTTPRoute", "TCPRoute");
+        |metadata: &str| http_route(metadata, &format!("{{{TO_WEB}}}")).replace("HTTPRoute", "TCPRoute");
     let gateway = setup(&web)
         .setting(&format!("gateway-ports: '53:{0}, 53:{0}/udp'", local.port()))
         .named("gateway.yaml", &edge(listeners))
@@ -204,10 +204,15 @@ fn mapped_ports_serve_tcp_and_udp_on_the_shared_address() {
     assert!(matches!(&problems[..], [only] if only.starts_with("PortUnavailable: Port 54")), "{problems:?}");
 
     assert_eq!(status(&mut Some(Client::plain(local))), Some(200));
-    gateway.write("tcp.yaml", &tcp_route("tcp, annotations: {portcullis.dev/auth-tls-secret: ca}"));
-    eventually("an unenforceable restriction closes the route", || {
-        status(&mut Some(Client::plain(local))).is_none()
-    });
+    for (annotation, expected) in [
+        ("auth-tls-secret: ca", None),
+        ("allowlist-source-range: 127.0.0.0/8", Some(200)),
+        ("fixed-response-status: '403'", None),
+        ("limit-connections: '100'", Some(200)),
+    ] {
+        gateway.write("tcp.yaml", &tcp_route(&format!("tcp, annotations: {{portcullis.dev/{annotation}}}")));
+        eventually(annotation, || status(&mut Some(Client::plain(local))) == expected);
+    }
 }
 
 #[test]

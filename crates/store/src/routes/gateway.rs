@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::effects::Effects;
 use super::guards::NamedGuard;
 use super::{Owner, RouteSet};
+use crate::guard_annotations;
 
 /// The API group of the Gateway API.
 pub const GROUP: &str = "gateway.networking.k8s.io";
@@ -79,13 +80,11 @@ impl GatewayRoute {
         certificates.is_some_and(|it| it.secret.is_some() || it.protection().is_some())
     }
 
-    /// An annotation that may restrict access and can only be enforced for HTTP requests.
+    /// A guard that can only be enforced for HTTP requests: any except address lists and limits.
     pub fn http_restriction(&self) -> Option<&'static str> {
-        let mut names = self.annotated.as_ref()?.own_annotations.iter().copied();
-        names.find(|name| {
-            ["api-key-", "auth-", "jwt-", "oidc-"].iter().any(|start| name.starts_with(start))
-                || name.ends_with("-snippet")
-        })
+        let names = self.annotated.as_ref()?.own_annotations.iter().copied();
+        let is_for_connections = |name: &str| name.ends_with("-source-range") || name.contains("limit");
+        names.filter_map(guard_annotations::named).find(|name| !is_for_connections(name))
     }
 
     /// Whether an annotation or a filter may restrict HTTP requests.
