@@ -318,6 +318,9 @@ impl Control {
                 () = tokio::task::yield_now(), if self.issuers.has_unissued() => self.compile(),
                 () = sleep_until(recheck) => self.recheck(),
                 () = sleep_until(traffic_state_due) => {
+                    if self.store.expire_removed_guards(now()) {
+                        self.compile();
+                    }
                     self.send_traffic_state();
                     self.retry_ports();
                     self.renew_local_certificates();
@@ -343,6 +346,7 @@ impl Control {
     fn start_serving(&mut self, traffic_state: Option<&HandoverState>) -> anyhow::Result<()> {
         if let Some(traffic_state) = traffic_state {
             self.restore_traffic_state(traffic_state);
+            self.compile();
         }
         self.share_limits();
         let _publication = self.admin.monitor.publishing.start();

@@ -13,6 +13,7 @@ mod files;
 mod ledger;
 mod parents;
 mod protection;
+mod removed;
 mod routes;
 mod version;
 
@@ -24,6 +25,7 @@ use self::cost::Cost;
 pub use self::cost::{Limit, Measure};
 pub use self::files::{FileBudget, SharedFile};
 pub(crate) use self::ledger::Ledger;
+pub use self::removed::SavedRemovals;
 pub use self::routes::MAX_ROUTES;
 pub(crate) use self::version::Version;
 use crate::Store;
@@ -110,17 +112,6 @@ impl Store {
         Some(Diagnostic::new(Severity::Error, ObjectRef::new(key.0, &key.1), *field, reason, message))
     }
 
-    /// The warning about a guard that the last change of an object has removed. A typo in a host or a path looks the
-    /// same.
-    pub fn removed_guard(&self, key: &ObjectKey) -> Option<Diagnostic> {
-        let guard = self.ledger.removed_guards.get(key).filter(|_| self.ledger.refusal(key).is_none())?;
-        let message = format!(
-            "The previous version had {guard}, and this one does not, so these requests may be served without it. If \
-             that is not intended, restore it. The warning ends with the next change of the object, or a restart."
-        );
-        Some(Diagnostic::new(Severity::Warning, ObjectRef::new(key.0, &key.1), "", "GuardRemoved", message))
-    }
-
     /// The budget of the file of an object, if that has objects of several namespaces.
     pub fn file_of(&self, key: &ObjectKey) -> Option<FileBudget> {
         self.ledger.files.budget(key)
@@ -134,8 +125,9 @@ impl Store {
         if self.version(&key).is_some_and(|old| old == new) {
             return self.set_refusal(&key, None);
         }
-        let previous = self.last_good(&key).or_else(|| Some(waiting.as_ref()?.0.clone()));
-        self.set_removed_guard(&key, previous.and_then(|previous| previous.guard_removed_by(&new)));
+        if let Some(previous) = self.last_good(&key).or_else(|| Some(waiting.as_ref()?.0.clone())) {
+            self.compare_guards(&key, &previous.restrictions(), &new.restrictions());
+        }
         let cost = match waiting {
             Some((known, cost)) if known == new => return self.ledger.wait(known, cost),
             _ => new.measure(),
@@ -182,7 +174,7 @@ impl Store {
         let guarded = self.last_good(key).map(|version| version.guarded_paths()).filter(|it| !it.is_empty());
         self.changes.deleted_guards.extend(guarded.map(|paths| (key.clone(), paths)));
         self.ledger.forget(key);
-        self.set_removed_guard(key, None);
+        self.set_removed_guards(key, Vec::new());
         self.set_refusal(key, None);
     }
 
@@ -192,16 +184,6 @@ impl Store {
         }
         self.ledger.set_refusal(key, refusal);
         self.touch_diagnostics(key);
-    }
-
-    fn set_removed_guard(&mut self, key: &ObjectKey, guard: Option<String>) {
-        let before = match guard.clone() {
-            Some(guard) => self.ledger.removed_guards.insert(key.clone(), guard),
-            None => self.ledger.removed_guards.remove(key),
-        };
-        if before != guard {
-            self.touch_diagnostics(key);
-        }
     }
 
     fn touch_diagnostics(&mut self, key: &ObjectKey) {

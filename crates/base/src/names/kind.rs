@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 const CORE: &[&str] = &["v1"];
 const CERTIFICATES: &[&str] = &["certificates.k8s.io/v1"];
@@ -71,7 +71,7 @@ macro_rules! kinds {
         $(#[$doc:meta])* $kind:ident: $name:literal, $plural:literal, $versions:expr, $scope:ident
         $(, route $traffic:ident)? $(, stored $module:ident)?;
     )+) => {
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum Kind {
             $($(#[$doc])* #[serde(rename = $name)] $kind,)+
         }

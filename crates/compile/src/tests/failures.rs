@@ -103,7 +103,7 @@ fn a_stand_in_of_another_class_closes_nothing_and_one_without_a_class_keeps_the_
 }
 
 #[test]
-fn a_removed_guard_is_reported_until_the_next_change() {
+fn a_removed_guard_is_reported_for_a_day() {
     let snippet = |text| admin("/a").annotation("portcullis.dev/configuration-snippet", text);
     for (old, new, is_reported) in [
         (guarded("/a"), admin("/a"), true),
@@ -113,13 +113,34 @@ fn a_removed_guard_is_reported_until_the_next_change() {
         (snippet("more_set_headers \"A: b\";"), admin("/a"), false),
         (guarded("/a"), admin("/a").annotation(ALLOW, "10.1.0.0/16").path("a.test", "/b", "admin"), false),
         (admin("/a"), admin("/b"), false),
+        (guarded("/a/b"), guarded("/a"), false),
+        (guarded("/ab"), guarded("/a"), true),
+        (guarded("/a").path("a.test", "/a/b/c", "admin"), guarded("/a"), true),
     ] {
         let mut world = beside_open(old);
         world.apply([new.clone().object()]);
         world.apply([new.clone().object()]);
         assert_eq!(world.has("GuardRemoved"), is_reported, "{new:?}");
         world.apply([new.path("a.test", "/c", "admin").object()]);
-        assert!(!world.has("GuardRemoved"));
+        for (now, lasts) in [(1000, true), (1000 + 86_399, true), (1000 + 86_400, false)] {
+            world.store.expire_removed_guards(now);
+            world.compile();
+            assert_eq!(world.has("GuardRemoved"), is_reported && lasts, "at {now}");
+        }
+    }
+}
+
+#[test]
+fn the_warning_about_a_typo_outlasts_a_restart_and_ends_with_the_repair() {
+    let mut first = beside_open(guarded("/admin"));
+    first.apply([guarded("/amdin").object()]);
+    for (path, is_reported) in [("/amdin", true), ("/admin", false)] {
+        let mut next = beside_open(guarded(path));
+        next.store.restore_removed_guards(first.store.save_removed_guards());
+        next.compile();
+        assert_eq!(next.has("GuardRemoved"), is_reported);
+        next.apply([guarded("/admin").object()]);
+        assert!(!next.has("GuardRemoved"));
     }
 }
 

@@ -15,6 +15,7 @@ use portcullis_proxy::exchange::limiter::{self, Limiter};
 use portcullis_proxy::exchange::password_cache::PasswordCache;
 use portcullis_proxy::exchange::providers::SavedProvider;
 use portcullis_snapshot::endpoint_health;
+use portcullis_store::budget::SavedRemovals;
 use portcullis_telemetry::generations::GenerationState;
 use portcullis_tls::own_identity;
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,7 @@ struct TrafficState {
     /// Those of the issuers that routes name.
     providers: Vec<SavedProvider>,
     monitor: Option<monitor::SavedMonitor>,
+    removed_guards: Vec<SavedRemovals>,
 }
 
 impl Control {
@@ -70,6 +72,7 @@ impl Control {
             issuer_keys: self.ca.as_ref().map(|ca| ca.fetched_keys().all()).unwrap_or_default(),
             providers: self.workers.providers.save_state(),
             monitor: Some(self.admin.monitor.save_state()),
+            removed_guards: self.store.save_removed_guards(),
         };
         let written = serde_json::to_vec(&traffic_state).map(Zeroizing::new).map_err(std::io::Error::from);
         match written.and_then(|text| HandoverState::of(&text)) {
@@ -96,6 +99,7 @@ impl Control {
         }
         self.workers.password_cache = Arc::new(PasswordCache::restore_state(&traffic_state.passwords));
         self.workers.providers.restore_state(traffic_state.providers);
+        self.store.restore_removed_guards(traffic_state.removed_guards);
         if let Some(ca) = &self.ca {
             traffic_state.identity.iter().for_each(|identity| ca.restore_state(identity));
             ca.fetched_keys().replace(traffic_state.issuer_keys);

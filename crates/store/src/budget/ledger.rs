@@ -7,6 +7,7 @@ use ahash::HashMap;
 
 use super::cost::Cost;
 use super::files::{Files, SharedFile};
+use super::removed::RemovedGuard;
 use super::{Refusal, Version};
 use crate::routes::gateway::ObjectKey;
 use crate::routes::path_patterns::SharedPatterns;
@@ -24,8 +25,8 @@ pub(crate) struct Ledger {
     pub(crate) closing: BTreeMap<ObjectKey, Version>,
     /// Last good versions that a closed form has replaced, each with the guard that it lacks. They stay charged.
     pub(super) displaced: HashMap<ObjectKey, (Version, String)>,
-    /// A guard of the previous version that the newest one lacks.
-    pub(super) removed_guards: HashMap<ObjectKey, String>,
+    /// Guards of earlier versions that the newest one lacks, the last removed first.
+    pub(super) removed_guards: HashMap<ObjectKey, Vec<RemovedGuard>>,
     /// Gateways and ListenerSets without a good version.
     pub(super) stand_ins: BTreeSet<ObjectKey>,
 }

@@ -14,11 +14,11 @@ type Listeners = Box<[Arc<ListenerSpec>]>;
 impl Store {
     pub(crate) fn put_parent(&mut self, new: Object) {
         let key = (new.kind(), new.metadata().name.clone());
-        let outline = |object| protection(object).outline(|_| true);
         let old = self.parent(&key).filter(|_| !self.ledger.stand_ins.contains(&key));
         self.ledger.stand_ins.remove(&key);
-        let removed = old.as_ref().and_then(|old| outline(old).beyond(&outline(&new)));
-        self.set_removed_guard(&key, removed);
+        if let Some(old) = old {
+            self.compare_guards(&key, &outline(&old), &outline(&new));
+        }
         self.gateways.put(new, &mut self.changes);
     }
 
@@ -64,7 +64,7 @@ impl Store {
         }
     }
 
-    fn parent(&self, (kind, name): &ObjectKey) -> Option<Object> {
+    pub(super) fn parent(&self, (kind, name): &ObjectKey) -> Option<Object> {
         match kind {
             Kind::Gateway => self.gateways.gateway(name).map(|it| Object::Gateway(Box::new((**it).clone()))),
             _ => self.gateways.listener_set(name).map(|it| Object::ListenerSet((**it).clone())),
@@ -79,9 +79,9 @@ fn closed(listener: &ListenerSpec) -> ListenerSpec {
     ListenerSpec { not_understood: Some("the newest version is invalid".into()), ..listener.clone() }
 }
 
-fn protection(object: &Object) -> Protection<'_> {
+pub(super) fn outline(object: &Object) -> Protection<'_> {
     let (listeners, frontend) = parts(object);
-    Protection::of_listeners(listeners.iter().map(Arc::as_ref), frontend)
+    Protection::of_listeners(listeners.iter().map(Arc::as_ref), frontend).outline(|_| true)
 }
 
 fn parts(object: &Object) -> (&[Arc<ListenerSpec>], Option<&FrontendTls>) {

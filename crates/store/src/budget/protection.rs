@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::iter::successors;
 
 use ahash::HashSet;
 use portcullis_base::diagnostics::quoted;
@@ -14,6 +15,9 @@ use crate::objects::gateway::{FrontendTls, ListenerSpec};
 use crate::routes::gateway::{GatewayRoute, ObjectKey, RuleMatch};
 use crate::routes::guards::NamedGuard;
 use crate::routes::{PathType, RouteSet};
+
+/// Limits the search for a shorter prefix.
+const MAX_SEGMENTS: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Protection<'a> {
@@ -82,9 +86,8 @@ impl<'a> Protection<'a> {
             let validation = frontend.and_then(|it| it.of_port(listener.port));
             let certificates =
                 validation.filter(|it| !it.is_optional && listener.protocol == "HTTPS").map(|it| {
-                    let mut hasher = DefaultHasher::new();
-                    it.authorities.iter().for_each(|authority| authority.name.hash(&mut hasher));
-                    NamedGuard { name: "spec.tls.frontend", digest: hasher.finish() }
+                    let names = Vec::from_iter(it.authorities.iter().map(|authority| &authority.name));
+                    NamedGuard { name: "spec.tls.frontend", digest: id(names) }
                 });
             let place = Place::Listener(&listener.host, listener.port);
             single.extend(filters.chain(certificates).map(|guard| (guard, place.clone())));
@@ -123,23 +126,74 @@ impl<'a> Protection<'a> {
 
     /// Describes the first guard that `other` lacks, or lacks in some place.
     pub fn beyond(&self, other: &Self) -> Option<String> {
-        let first = self.common.first().or(self.single.first().map(|(guard, _)| guard))?;
-        if let Some(guard) = self.common.iter().find(|guard| !other.common.iter().any(|it| it.is_like(guard)))
-        {
-            return Some(guard.name.into());
-        }
-        let single: HashSet<_> = other.single.iter().cloned().collect();
-        let lacks = |(guard, place): &&(NamedGuard, Place<'a>)| {
-            !single.contains(&(*guard, place.clone())) && !single.contains(&(*guard, place.widened()))
-        };
-        let places: HashSet<_> = other.places.iter().collect();
-        let missing =
-            || self.places.iter().find(|it| !places.contains(it) && !places.contains(&it.widened()));
-        let found = self.single.iter().find(lacks).map(|(guard, place)| (guard, place));
-        found
-            .or_else(|| Some((first, missing()?)))
-            .map(|(guard, place)| format!("{} for {place}", guard.name))
+        self.differences(other, 1, |_| false).pop().map(|it| it.description)
     }
+
+    /// The first `limit` guards that the next version lacks. A path that it replaces with a shorter prefix keeps its
+    /// guard. One that it just drops does not: an open rule can lie between that and a prefix which both versions have.
+    pub fn removed_by(&self, next: &Self, limit: usize) -> Vec<Difference> {
+        if self.is_empty() {
+            return Vec::new();
+        }
+        let (before, after): (HashSet<_>, HashSet<_>) =
+            (self.places.iter().collect(), next.places.iter().collect());
+        self.differences(next, limit, |place| {
+            place.prefixes().any(|it| after.contains(&it) && !before.contains(&it))
+        })
+    }
+
+    fn differences(
+        &self,
+        other: &Self,
+        limit: usize,
+        is_kept: impl Fn(&Place<'a>) -> bool,
+    ) -> Vec<Difference> {
+        let Some(first) = self.common.first().or(self.single.first().map(|(guard, _)| guard)) else {
+            return Vec::new();
+        };
+        let single: HashSet<_> = other.single.iter().cloned().collect();
+        let places: HashSet<_> = other.places.iter().collect();
+        let at = |guard: &NamedGuard, place: &Place<'_>, id| Difference {
+            description: format!("{} for {place}", guard.name),
+            id,
+            is_place: true,
+        };
+        let of_common = self.common.iter().filter(|guard| !other.common.iter().any(|it| it.is_like(guard)));
+        let of_single = self.single.iter().filter(|(guard, place)| {
+            !single.contains(&(*guard, place.clone())) && !single.contains(&(*guard, place.widened()))
+        });
+        let of_places = self
+            .places
+            .iter()
+            .filter(|it| !places.contains(it) && !places.contains(&it.widened()) && !is_kept(it));
+        of_common
+            .map(|guard| Difference { description: guard.name.into(), id: id(guard.kind()), is_place: false })
+            .chain(of_single.map(|pair| at(&pair.0, &pair.1, id(pair))))
+            .chain(of_places.map(|place| at(first, place, id(place))))
+            .take(limit)
+            .collect()
+    }
+
+    /// Those of the differences that this version does not have.
+    pub fn ids(&self) -> HashSet<u64> {
+        let common = self.common.iter().map(|guard| id(guard.kind()));
+        common.chain(self.single.iter().map(id)).chain(self.places.iter().map(id)).collect()
+    }
+}
+
+/// Something that one version protects and another does not.
+pub(super) struct Difference {
+    pub description: String,
+    /// Recognizes it in later versions.
+    pub id: u64,
+    /// The guard is missing for a host, a path or a listener, and not altogether.
+    pub is_place: bool,
+}
+
+fn id(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 /// A prefix matches the same requests with and without a final slash.
@@ -174,6 +228,21 @@ impl<'a> Place<'a> {
             Self::Parent(key, ..) => Self::Parent(key, None, None),
             other => other,
         }
+    }
+
+    /// The shorter prefixes of a path.
+    fn prefixes(&self) -> impl Iterator<Item = Self> {
+        let shorter = |place: &Self| {
+            let Self::Path { host, path, conditions, .. } = *place else { return None };
+            let (parent, _) = path.rsplit_once('/').filter(|_| path != "/")?;
+            Some(Self::Path {
+                host,
+                path: if parent.is_empty() { "/" } else { parent },
+                is_exact: false,
+                conditions,
+            })
+        };
+        successors(shorter(self), shorter).take(MAX_SEGMENTS)
     }
 }
 

@@ -154,13 +154,8 @@ impl Version {
         self.protection().beyond(&old.protection())
     }
 
-    /// Describes a restriction that `new` lacks.
-    pub(super) fn guard_removed_by(&self, new: &Self) -> Option<String> {
-        let before = self.restrictions();
-        if before.is_empty() { None } else { before.beyond(&new.restrictions()) }
-    }
-
-    fn restrictions(&self) -> Protection<'_> {
+    /// The guards without their values.
+    pub(super) fn restrictions(&self) -> Protection<'_> {
         let set = match self {
             Self::Ingress(set) => Some(set),
             Self::Route(route) => route.annotated.as_ref(),

@@ -13,11 +13,13 @@ pub struct NamedGuard {
 const ABBREVIATED: &str = "<refused>";
 
 impl NamedGuard {
-    /// The allowlist has two names.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
-        let name =
-            |it: &Self| if it.name == "whitelist-source-range" { "allowlist-source-range" } else { it.name };
-        name(self) == name(other) && self.digest == other.digest
+        self.kind() == other.kind() && self.digest == other.digest
+    }
+
+    /// The allowlist has two names.
+    pub(crate) fn kind(&self) -> &'static str {
+        if self.name == "whitelist-source-range" { "allowlist-source-range" } else { self.name }
     }
 
     /// `service` is the name in its `backendRef`.
