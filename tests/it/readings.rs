@@ -134,15 +134,26 @@ fn a_rewrite_passes_no_block_and_no_stricter_rule_than_that_of_the_settings() {
         route("admin", "Prefix", "/admin", &[OFFICE]),
         route("moved", "Prefix", "/moved", &[("temporal-redirect", "https://b.example/")]),
         route("script", "Prefix", "/app", &[("server-snippet", "location /old { return 302 /; }")]),
+        Ingress::new("dummy", "a.example").path("Prefix", "/hidden", "empty").annotation(OFFICE.0, OFFICE.1),
+        Ingress::new("alone", "b.example")
+            .path("Prefix", "/moved", "web")
+            .annotation("temporal-redirect", "https://c.example/"),
+        Ingress::new("other", "b.example")
+            .path("ImplementationSpecific", "/en/(.*)", "web")
+            .annotation("rewrite-target", "/$1"),
         language("en", "/en/(.*)", "web"),
         language("de", "/de/(.*)", "empty").annotation("default-backend", "web"),
     ];
     let setup = site(&web, &routes).service("empty", &[]).setting("whitelist-source-range: 127.0.0.0/8");
+    let gateway = setup.start();
+    let statuses = ["/en/a", "/en/moved"].map(|path| gateway.client().get("b.example", path).status);
+    assert_eq!(statuses, [200, 400], "only the redirect names the Service");
     assert_statuses(
-        &setup.start(),
+        &gateway,
         &[
             ("/en/a", 200),
             ("/de/a", 200),
+            ("/en/hidden", 400),
             ("/en/admin", 400),
             ("/de/admin", 400),
             ("/en/moved", 400),

@@ -3,6 +3,7 @@
 //! The check routes example requests of each guarded route through the snapshot, so it has no rules of precedence of its
 //! own. Claims that never reach the snapshot are reported where they lose, with [`warning`] or as a conflict.
 
+mod detours;
 mod examples;
 pub(super) mod guarded;
 mod winner;
@@ -11,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, quoted};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::work::{self, Allowance};
@@ -27,6 +28,7 @@ use super::Compiled;
 use super::gateways::GatewayState;
 use super::report::Subject;
 use super::subrequests::example_name;
+use detours::Detour;
 use examples::Example;
 use guarded::{GuardedHost, SAME_RULES, guards, has_guards, warning};
 use winner::{Via, Winner};
@@ -78,7 +80,10 @@ impl Compiled {
         let mut check =
             Check { store, snapshot, gateways, pattern, name, found: BTreeSet::new(), is_displaced: false };
         Allowance::default().meter(|| {
-            all.for_each(|guarded| guarded.sites.iter().for_each(|site| check.host(*site, guarded)));
+            for guarded in all {
+                guarded.sites.iter().for_each(|site| check.host(*site, guarded));
+                check.rewrites(&guarded.host);
+            }
         });
         (check.found.into_iter().collect(), check.is_displaced)
     }
@@ -131,6 +136,29 @@ impl Check<'_> {
         }
     }
 
+    fn rewrites(&mut self, host: &Host) {
+        let Some(rules) = detours::Rules::of(host) else { return };
+        for (kind, route) in matches(host).filter(|(_, it)| it.action.forwards() && it.restricts_access()) {
+            if self.is_done() {
+                return;
+            }
+            // The start of a prefix is one page, which another rule may publish on purpose.
+            let example = examples::of_route(host, kind, route).into_iter().next();
+            let Some(Detour { guard, via }) = example.and_then(|it| rules.detour(route, &it)) else {
+                continue;
+            };
+            let message = format!(
+                "The {} for {} is bypassed: with the rewrites of the two rules, {} gives the Service the same paths. \
+                 Give that the same rule, or rewrite to a prefix that only has public paths.",
+                guard.name(),
+                self.requests(route),
+                self.rule(via)
+            );
+            let (object, field) = (object(route), self.field(route));
+            self.found.insert(Diagnostic::new(Severity::Warning, object, field, guarded::REASON, message));
+        }
+    }
+
     /// Reports a guard of `route` that the example does not pass. Returns whether there is one.
     fn request(&mut self, site: SiteKey, host: &Host, route: &Route, example: &Example) -> bool {
         let winner = Winner::of(self.snapshot, site, self.name, example);
@@ -143,15 +171,23 @@ impl Check<'_> {
             return false;
         }
         let Some(guard) = guards(host, route).find(|guard| !winner.has_guard(*guard)) else { return false };
-        let requests = format!("path {} of host {}", quoted(&route.path), self.pattern);
+        let requests = self.requests(route);
         let (name, advice) = self.describe(&winner, host);
         self.found.insert(warning((object(route), self.field(route)), guard, requests, name, advice));
         true
     }
 
+    fn requests(&self, route: &Route) -> String {
+        format!("path {} of host {}", quoted(&route.path), self.pattern)
+    }
+
+    fn rule(&self, route: &Route) -> String {
+        format!("path {} of {} ({})", quoted(&route.path), object(route), self.field(route))
+    }
+
     /// The winner, and the next step for `host`.
     fn describe(&self, Winner { route, via }: &Winner<'_>, host: &Host) -> (String, &'static str) {
-        let rule = || format!("path {} of {} ({})", quoted(&route.path), object(route), self.field(route));
+        let rule = || self.rule(route);
         match via {
             Via::Route(other) if std::ptr::eq(*other, host) => (rule(), SAME_RULES),
             Via::Route(_) => {

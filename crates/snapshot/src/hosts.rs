@@ -273,7 +273,7 @@ pub struct Route {
     /// When that object was created, in seconds since the Unix epoch.
     pub created: Option<i64>,
     pub action: RouteAction,
-    /// The Services of the rule, if the route is closed.
+    /// The Services of the rule, if the route does not forward.
     pub withheld: Box<[ObjectName]>,
     /// Used while the main backend has no endpoints.
     pub fallback: Option<Arc<ClusterKey>>,

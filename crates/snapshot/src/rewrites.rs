@@ -44,6 +44,22 @@ impl Rewrite {
         )
     }
 
+    /// The path that the backend gets for `path`, with empty variables. `None` if the rule keeps paths, or fails.
+    pub fn example_path(&self, path: &str) -> Option<String> {
+        if let Some(change) = &self.path {
+            return Some(change.apply(path));
+        }
+        let mut target = self.target.as_ref()?.fill(&self.captures(path), None).ok()?;
+        target.truncate(target.find('?').unwrap_or(target.len()));
+        Some(target)
+    }
+
+    /// The new path without the parts from the request. `None` if the rule keeps paths.
+    pub fn written(&self) -> Option<String> {
+        let of_target = || self.target.as_ref().map(|target| target.written());
+        self.path.as_ref().map(|change| change.apply("")).or_else(of_target)
+    }
+
     pub fn captures<'p>(&self, path: &'p str) -> Captures<'p> {
         self.pattern.as_ref().map_or_else(Captures::none, |pattern| pattern.captures(path))
     }

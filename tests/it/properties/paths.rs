@@ -85,7 +85,7 @@ fn round(seed: u64, violations: &mut Violations) {
                 let mut serving = readers.filter(|it| it.serves_admin(&arrival.request.target));
                 let kind = match (arrival.server, serving.next()) {
                     ("console", _) => format!("the protected Service gets a request ({})", site.kind),
-                    ("web", Some(reader)) if site.shares_service => {
+                    ("web", Some(reader)) => {
                         format!("{reader:?} serves /admin ({})", site.kind)
                     }
                     _ => continue,

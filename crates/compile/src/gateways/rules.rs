@@ -123,7 +123,7 @@ impl<'a> RouteBuilder<'a> {
                 None => self.forward(built, target, candidate),
             },
         };
-        if built.action.is_closed() {
+        if !built.action.forwards() {
             built.withheld = rule.backends.iter().map(|backend| backend.name.clone()).collect();
         }
         built

@@ -129,7 +129,7 @@ impl<'a> Hosts<'a> {
         let withheld = match &claim.claimed {
             Claimed::Rule(Rule { answer: RuleAction::Forward(backend), .. })
             | Claimed::Refusal(Rule { answer: RuleAction::Forward(backend), .. })
-                if action.is_closed() =>
+                if !action.forwards() =>
             {
                 [backend.service.clone()].into()
             }

@@ -99,6 +99,43 @@ fn a_route_takes_the_host_or_the_alias_of_an_ingress() {
 }
 
 #[test]
+fn a_rewrite_gives_the_service_the_same_path() {
+    let rewriting = |name, path, target| {
+        let ingress =
+            with(ingress(name, path), "spec/rules/0/http/paths/0/pathType", json!("ImplementationSpecific"));
+        annotated(ingress, "rewrite-target", target)
+    };
+    let replacing = |name, path, prefix: &str| {
+        let path_change = json!({ "type": "ReplacePrefixMatch", "replacePrefixMatch": prefix });
+        let filters = json!([{ "type": "URLRewrite", "urlRewrite": { "path": path_change } }]);
+        with(route(name, path), "spec/rules/0/filters", filters)
+    };
+    let language = rewriting("b", "/en(/|$)(.*)", "/$2");
+    for (other, protected) in [
+        (language.clone(), guarded(ingress("guarded", "/"))),
+        (language.clone(), annotated(ingress("guarded", "/login"), "limit-rpm", "5")),
+        (replacing("b", "/en", "/"), guarded(route("guarded", "/"))),
+        (route("b", "/"), guarded(replacing("guarded", "/v1/admin", "/admin"))),
+        (rewriting("b", "/app/?(.*)", "/$1"), guarded(rewriting("guarded", "/app/(admin.*)", "/$1"))),
+    ] {
+        assert_outranks(other, &[protected], "gives the Service the same paths");
+    }
+    let of_api = with(language.clone(), "spec/rules/0/http/paths/0/backend", backend("api"));
+    for (other, protected) in [
+        // The gateway refuses `/en/admin`.
+        (language.clone(), guarded(ingress("guarded", "/admin"))),
+        (guarded(language.clone()), guarded(ingress("guarded", "/"))),
+        (annotated(language, "allowlist-source-range", "10.0.0.0/8"), guarded(ingress("guarded", "/"))),
+        (of_api, guarded(ingress("guarded", "/"))),
+        (rewriting("b", "/assets/(.*)", "/static/$1"), guarded(ingress("guarded", "/"))),
+        (rewriting("b", "/health", "/"), guarded(ingress("guarded", "/"))),
+        (rewriting("b", "/app/(.*)", "/$1"), guarded(rewriting("guarded", "/app/(admin.*)", "/$1"))),
+    ] {
+        assert_eq!(found(&world(&[other, protected]), "GuardOutranked"), [""; 0]);
+    }
+}
+
+#[test]
 fn an_older_route_has_the_same_match() {
     for matched in [
         json!({ "path": { "value": "/" } }),

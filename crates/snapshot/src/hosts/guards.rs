@@ -123,6 +123,14 @@ impl Route {
         self.guards().find(|guard| !other.has_guard(*guard))
     }
 
+    /// Whether it requires credentials of its own that are not among `others`. It is then another entrance to the
+    /// whole Service, and its rewrites may lead anywhere.
+    pub fn is_entrance_beside<'a>(&self, others: impl Iterator<Item = Guard<'a>> + Clone) -> bool {
+        let is_own = |guard: Guard<'_>| guard.requires_identity() && others.clone().all(|it| it != guard);
+        (self.policy.states_identity || self.policy.auth_filters.is_some())
+            && self.policy.guards().any(is_own)
+    }
+
     /// `guard-path-variants`. It counts as set if its value or the whole object is refused.
     pub fn guards_variants(&self) -> bool {
         self.policy.guards_variants

@@ -20,8 +20,6 @@ pub struct Site {
     pub kind: String,
     /// A target that reaches the application with the path in place of `{}`.
     pub entrance: &'static str,
-    /// `/admin` goes to the Service `web`, like `/`. Otherwise it goes to `console`, which has no public path.
-    pub shares_service: bool,
     pub guards_variants: bool,
     /// A password or a key gives access.
     pub has_users: bool,
@@ -68,6 +66,7 @@ impl Site {
             [G::Password, G::ApiKey, G::Service, G::Addresses, G::MissingSecret, G::SnippetOfRoute];
         let guard = pick(rng, &[&of_route[..], &[G::FixedResponse, G::Location, G::Condition]].concat());
         protect(guard, &mut admin, &mut of_host);
+        // `console` has no public path. Its rule still keeps strangers from the `/admin` of `web`.
         let shares_service = !of_route.contains(&guard) || !one_in(rng, 4);
         let guards_variants = ![G::Location, G::Condition].contains(&guard) && rng.bool();
         if guards_variants {
@@ -125,7 +124,7 @@ impl Site {
         objects.extend([public.object(), admin.object()]);
         let (kind, has_users) =
             (format!("{guard:?}, {way:?}"), [G::Password, G::ApiKey, G::Service].contains(&guard));
-        Self { host, objects, kind, entrance, shares_service, guards_variants, has_users }
+        Self { host, objects, kind, entrance, guards_variants, has_users }
     }
 }
 

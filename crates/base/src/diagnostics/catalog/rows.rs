@@ -45,7 +45,7 @@ topics! {
             "Use plain text in `stringData`, or base64 in `data`.";
         GuardNotApplied: "An invalid version adds or changes an access rule, so the requests of the object get 503.",
             "Correct the error in the object or its file.";
-        GuardRemoved: "The last change removed an access rule from the object, or from one of its hosts or paths.",
+        GuardRemoved: "A change in the last 24 hours removed an access rule from the object, or from one of its hosts or paths.",
             "Restore it if that was a typo; otherwise nothing.";
         InvalidAddress: "A value is not an IP address or network.", "Correct it.";
         InvalidBase64: "A value in `data` of a Secret is not base64.", "Encode it, or move it to `stringData`.";
@@ -170,7 +170,7 @@ topics! {
         ClientCaExpired: "Certificates in `ca.crt` for clients are expired or not yet valid.", "Replace them.";
         ClientCaMissing: "Client certificates cannot be verified without a CA.",
             "Set `auth-tls-secret` to a Secret with `ca.crt`.";
-        GuardOutranked: "Another route, a `location` or TLS passthrough serves the requests without this access rule.",
+        GuardOutranked: "Another route, a rewrite, a `location` or TLS passthrough serves the requests without this access rule.",
             "Give that the same rule, or change its path or host.";
         InvalidClientCa: "The CA for client certificates is invalid.", "Correct `ca.crt` and `ca.crl`.";
         InvalidClientCredentials: "The Secret of a login is incomplete or invalid.",

@@ -57,11 +57,8 @@ pub fn plan(
 /// The path that the route or a snippet writes, without the parts from the request. `None` if only the query changes.
 fn written_path(route: &Route, scripted: Option<&Scripted>) -> Option<String> {
     let is_final = scripted.is_some_and(|scripted| scripted.is_final);
-    let of_route = route.rewrite.as_ref().and_then(|rewrite| match (&rewrite.path, &rewrite.target) {
-        (Some(change), _) => Some(change.apply("")),
-        (None, target) => target.as_ref().filter(|_| !is_final).map(|target| target.written()),
-    });
-    of_route.or_else(|| scripted?.course.written.clone())
+    let rewrite = route.rewrite.as_ref().filter(|rewrite| rewrite.path.is_some() || !is_final);
+    rewrite.and_then(|rewrite| rewrite.written()).or_else(|| scripted?.course.written.clone())
 }
 
 impl Rewritten {

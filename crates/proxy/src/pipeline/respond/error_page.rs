@@ -174,5 +174,7 @@ impl ErrorPage {
 /// The route that serves `/` of `service` as `/` of the host.
 fn start_page<'a>(host: &'a Host, service: &ObjectName) -> Option<&'a Arc<Route>> {
     let root = host.routes.find("/")?;
-    (root.rewrite.is_none() && root.conditional.is_none() && root.is_in_front_of(service)).then_some(root)
+    let is_plain = root.rewrite.is_none() && root.conditional.is_none();
+    let serves = root.action.forwards() || root.action.is_closed();
+    (is_plain && serves && root.is_in_front_of(service)).then_some(root)
 }

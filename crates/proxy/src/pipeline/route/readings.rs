@@ -223,13 +223,10 @@ impl<'a> Served<'a> {
         configured.flat_map(|paths| variants(path, paths)).filter(is_guarded).collect()
     }
 
-    /// Whether the rules of the host assign `path` to `service`. A rule without a backend leaves that to the next one.
+    /// Whether a rule that matches `path` names `service`. The winner may only be there to block it, with a dummy.
     fn belongs_to(&self, path: &str, service: &ObjectName) -> bool {
         let (Some(host), Some(_)) = self.find(path) else { return false };
-        let mut rules = host.all_routes_for(path, self.request.head().into()).into_iter();
-        let assigning = rules
-            .find(|rule| rule.action.forwards() || !rule.withheld.is_empty() || rule.is_in_front_of(service));
-        assigning.is_some_and(|rule| rule.is_in_front_of(service))
+        host.all_routes_for(path, self.request.head().into()).iter().any(|rule| rule.is_in_front_of(service))
     }
 
     /// Whether `path` is protected in a way that neither the request nor the path `written` is.
@@ -239,10 +236,7 @@ impl<'a> Served<'a> {
         if !reached.is_blocked() && unpassed().next().is_none() {
             return false;
         }
-        // A rule with credentials of its own is another entrance to the whole Service.
-        let policy = &self.rule.policy;
-        let is_own = |guard: Guard<'_>| guard.requires_identity() && reached.guards().all(|it| it != guard);
-        if (policy.states_identity || policy.auth_filters.is_some()) && policy.guards().any(is_own) {
+        if self.rule.is_entrance_beside(reached.guards()) {
             return false;
         }
         let written = format!("/{}", written.split('?').next().unwrap_or(written).trim_start_matches('/'));
@@ -253,7 +247,7 @@ impl<'a> Served<'a> {
 }
 
 impl Rehearsal<'_> {
-    fn guards(&self) -> impl Iterator<Item = Guard<'_>> {
+    fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
         let route = if let Self::Routed(_, route, _) = self { Some(route) } else { None };
         route.into_iter().flat_map(|route| route.guards())
     }
