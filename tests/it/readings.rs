@@ -124,6 +124,19 @@ fn the_author_of_a_rewrite_may_lead_to_a_protected_path_but_the_client_may_not()
 }
 
 #[test]
+fn a_rewrite_with_the_guard_of_the_root_is_no_entrance_to_a_stricter_path() {
+    let web = Backend::echo();
+    let local = ("allowlist-source-range", "127.0.0.1");
+    let routes = [
+        route("site", "Prefix", "/", &[local]),
+        route("admin", "Prefix", "/admin", &[OFFICE]),
+        route("language", "ImplementationSpecific", "/en/(.*)", &[local, ("rewrite-target", "/$1")]),
+    ];
+    let gateway = routes.iter().fold(Setup::new().service("web", &[web.address()]), Setup::ingress).start();
+    assert_statuses(&gateway, &[("/en/news", 200), ("/en/admin", 400)]);
+}
+
+#[test]
 fn a_rewrite_passes_no_block_and_no_stricter_rule_than_that_of_the_settings() {
     let web = Backend::echo();
     let language = |name, path, service| {

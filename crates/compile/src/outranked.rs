@@ -20,7 +20,7 @@ use portcullis_settings::snippets::Snippet;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::SiteKey;
 use portcullis_snapshot::host_tree::HostTree;
-use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route};
 use portcullis_snapshot::paths::PathMatch;
 use portcullis_store::Store;
 
@@ -82,6 +82,7 @@ impl Compiled {
         Allowance::default().meter(|| {
             for guarded in all {
                 guarded.sites.iter().for_each(|site| check.host(*site, guarded));
+                check.other_ports(guarded);
                 check.rewrites(&guarded.host);
             }
         });
@@ -109,13 +110,15 @@ impl Check<'_> {
         let serving = winner::hosts(self.snapshot, site, self.name);
         let is_displaced = !serving.iter().any(|it| Arc::ptr_eq(it, host));
         self.is_displaced |= is_displaced;
-        let mut reported = BTreeSet::new();
+        let (mut reported, endings) = (BTreeSet::new(), examples::endings(host));
         let hidden = hidden.iter().map(|(kind, route)| (*kind, route));
         for (kind, route) in hidden.chain(matches(host)).filter(|(_, it)| guards(host, it).next().is_some()) {
             if self.is_done() {
                 return;
             }
-            if examples::of_route(host, kind, route).iter().any(|it| self.request(site, host, route, it)) {
+            let mut all = examples::of_route(host, kind, route);
+            all.extend(all.first().map(|first| first.with_endings(&endings)).unwrap_or_default());
+            if all.iter().any(|it| self.request(site, host, route, it)) {
                 reported.insert(Arc::as_ptr(route));
             }
         }
@@ -132,6 +135,42 @@ impl Check<'_> {
                 && self.request(site, host, route, &example)
             {
                 reported.insert(Arc::as_ptr(route));
+            }
+        }
+    }
+
+    /// A guard that is only attached to the HTTPS listener leaves its path to the routes for HTTP, and the reverse.
+    fn other_ports(&mut self, GuardedHost { host, sites, .. }: &GuardedHost) {
+        let is_beside = |other: &SiteKey| {
+            sites.iter().any(|own| match (own, other) {
+                (SiteKey::Own(own), SiteKey::Own(other)) => own.ip() == other.ip() && other.port() < 1024,
+                (own, other) => !matches!(own, SiteKey::Own(_)) && !matches!(other, SiteKey::Own(_)),
+            })
+        };
+        let others = self.snapshot.gateways.0.keys().filter(|site| !sites.contains(site) && is_beside(site));
+        for (site, (kind, route)) in others.flat_map(|site| matches(host).map(move |it| (*site, it))) {
+            if self.is_done() {
+                return;
+            }
+            let examples = route.restricts_access().then(|| examples::of_route(host, kind, route));
+            let Some(example) = examples.into_iter().flatten().next() else { continue };
+            let Some(winner) = Winner::of(self.snapshot, site, self.name, &example) else { continue };
+            let is_redirected =
+                site == SiteKey::Http && winner.route.policy.redirect == HttpsRedirect::Always;
+            let shares_service = route.backends().iter().any(|key| winner.route.is_in_front_of(&key.service));
+            let guard = route.guards().find(|guard| guard.requires_identity() && !winner.has_guard(*guard));
+            if let Some(guard) =
+                guard.filter(|_| shares_service && !is_redirected && !winner.is_rule_of(route))
+            {
+                let winner = format!("on another listener, {}", self.rule(winner.route));
+                let advice = "Attach this route to that listener too, or redirect it to HTTPS";
+                self.found.insert(warning(
+                    (object(route), self.field(route)),
+                    guard,
+                    self.requests(route),
+                    winner,
+                    advice,
+                ));
             }
         }
     }

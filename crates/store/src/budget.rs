@@ -127,6 +127,9 @@ impl Store {
         }
         if let Some(previous) = self.last_good(&key).or_else(|| Some(waiting.as_ref()?.0.clone())) {
             self.compare_guards(&key, &previous.restrictions(), &new.restrictions());
+            if previous.has_other_class_than(&new) {
+                self.withdraw_guards(&previous);
+            }
         }
         let cost = match waiting {
             Some((known, cost)) if known == new => return self.ledger.wait(known, cost),
@@ -171,11 +174,15 @@ impl Store {
 
     /// For a deleted object.
     pub(crate) fn forget(&mut self, key: &ObjectKey) {
-        let guarded = self.last_good(key).map(|version| version.guarded_paths()).filter(|it| !it.is_empty());
-        self.changes.deleted_guards.extend(guarded.map(|paths| (key.clone(), paths)));
+        self.last_good(key).into_iter().for_each(|version| self.withdraw_guards(&version));
         self.ledger.forget(key);
         self.set_removed_guards(key, Vec::new());
         self.set_refusal(key, None);
+    }
+
+    fn withdraw_guards(&mut self, version: &Version) {
+        let paths = version.guarded_paths();
+        self.changes.deleted_guards.extend((!paths.is_empty()).then(|| (version.key(), paths)));
     }
 
     pub(crate) fn set_refusal(&mut self, key: &ObjectKey, refusal: Option<Refusal>) {

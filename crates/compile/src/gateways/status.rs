@@ -119,8 +119,15 @@ impl Compiled {
             diagnostics.extend(about_route(&object, assessment));
             diagnostics.extend(self.about_annotations(store, route));
             diagnostics.extend(store.refusal(key).or_else(|| store.removed_guard(key)));
-        } else if !self.snapshot.settings.source.capabilities().shared {
-            diagnostics.extend(route.and_then(|route| self.without_parent(&object, route)));
+        } else if let Some(route) = route {
+            let is_shared = self.snapshot.settings.source.capabilities().shared;
+            diagnostics.extend(self.without_parent(&object, route).filter(|_| !is_shared));
+            // A parent that exists belongs to another controller.
+            let mut parents = route.parents.iter().filter_map(|parent| route.parent_key(parent));
+            let exists = |(_, name): ObjectKey| {
+                store.gateways().gateway(&name).is_some() || store.gateways().listener_set(&name).is_some()
+            };
+            diagnostics.extend(store.removed_guard(key).filter(|_| !parents.any(exists)));
         }
         self.report.set(Subject::Object(object), diagnostics);
         if differs(&self.gateways.assessments.routes, key, assessment.as_ref()) {

@@ -1,5 +1,6 @@
 //! Requests that a route or a location matches, and that more specific rules are unlikely to.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use http::header::CONTENT_TYPE;
@@ -27,6 +28,16 @@ pub(super) struct Example {
 }
 
 impl Example {
+    /// For files below a prefix. Empty for other examples.
+    pub fn with_endings(&self, endings: &[String]) -> Vec<Self> {
+        let with = |ending| Self {
+            path: format!("{}{ending}", self.path),
+            request: self.request.clone(),
+            is_start: false,
+        };
+        endings.iter().filter(|_| self.path.ends_with(BELOW) && work::spend(COST)).map(with).collect()
+    }
+
     /// Whether a rule that wins this request is a deliberate exception. The arguments are the stems of the paths.
     pub fn is_exception(&self, winner: &str, guarded: &str) -> bool {
         winner.len() + usize::from(self.is_start) > guarded.len()
@@ -72,6 +83,22 @@ pub(super) fn of_locations(host: &Host) -> Vec<Example> {
         }
     }
     examples
+}
+
+/// The file extensions that expressions of the host select, such as `.php`.
+pub(super) fn endings(host: &Host) -> Vec<String> {
+    const MAX_ENDINGS: usize = 8;
+    let locations =
+        host.snippet.iter().flat_map(|snippet| &snippet.locations).filter(|it| it.snippet.pass.is_some());
+    let of_locations =
+        locations.filter_map(|it| if let LocationPath::Pattern(it) = &it.path { Some(it) } else { None });
+    let of_rules = host.routes.patterns().filter_map(|(_, pattern)| pattern.regex());
+    let all = of_locations
+        .chain(of_rules)
+        .filter(|it| it.as_str().contains(r"\."))
+        .take_while(|_| work::spend(COST));
+    let endings = all.filter_map(|it| Some(format!(".{}", it.example()?.rsplit_once('.')?.1)));
+    BTreeSet::from_iter(endings.filter(|it| !it.contains('/'))).into_iter().take(MAX_ENDINGS).collect()
 }
 
 fn absolute(path: String) -> String {

@@ -105,7 +105,16 @@ fn a_stand_in_of_another_class_closes_nothing_and_one_without_a_class_keeps_the_
 #[test]
 fn a_removed_guard_is_reported_for_a_day() {
     let snippet = |text| admin("/a").annotation("portcullis.dev/configuration-snippet", text);
+    let claims = |rules| {
+        let token = admin("/a").annotation("portcullis.dev/jwt-issuer", "https://login.test");
+        token
+            .annotation("portcullis.dev/jwt-audiences", "api")
+            .annotation("portcullis.dev/jwt-required-claims", rules)
+    };
     for (old, new, is_reported) in [
+        (claims("sub, groups = admins"), claims("sub, groups"), true),
+        (claims("sub, groups = admins"), claims("sub,"), true),
+        (claims("sub, groups = admins"), claims("groups = staff, sub = ann"), false),
         (guarded("/a"), admin("/a"), true),
         (guarded("/a"), guarded("/b"), true),
         (guarded("/a"), ingress("admin").path("b.test", "/a", "admin").annotation(ALLOW, "10.0.0.0/8"), true),

@@ -136,6 +136,23 @@ fn a_rewrite_gives_the_service_the_same_path() {
 }
 
 #[test]
+fn an_expression_for_files_or_another_listener_takes_the_requests() {
+    assert_outranks(route("b", r"/.*\.(php|css)"), &[guarded(route("guarded", "/admin"))], "HTTPRoute a/b");
+    let snippet = r"location ~ \.php$ { proxy_pass http://web.a.svc; }";
+    let scripts = annotated(ingress("b", "/"), "server-snippet", snippet);
+    assert_outranks(scripts, &[guarded(ingress("guarded", "/admin"))], "location");
+
+    let listeners = with_listeners(json!([
+        { "name": "http", "protocol": "HTTP", "port": 80 },
+        { "name": "https", "protocol": "HTTPS", "port": 443, "tls": { "options": { "portcullis.dev/default-certificate": "true" } } },
+    ]));
+    let others = [listeners, on(guarded(route("guarded", "/admin")), "https")];
+    assert_outranks(route("b", "/"), &others, "on another listener");
+    let all = [&others[..], &[on(route("b", "/"), "https")]].concat();
+    assert_eq!(found(&world(&all), "GuardOutranked"), [""; 0]);
+}
+
+#[test]
 fn an_older_route_has_the_same_match() {
     for matched in [
         json!({ "path": { "value": "/" } }),

@@ -3,17 +3,17 @@
 
 use portcullis_base::diagnostics::{ObjectRef, quoted};
 use portcullis_base::names::HostPattern;
-use portcullis_settings::Settings;
 use portcullis_settings::load::removed_restrictions;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::hosts::Route;
 use portcullis_store::Changes;
 
 const REASON: &str = "GuardRemoved";
 
-/// `snapshot` is the result of `changes`, and its predecessor had the settings `before`.
-pub(super) fn report(changes: &Changes, before: &Settings, snapshot: &Snapshot) {
-    for field in removed_restrictions(before, &snapshot.settings) {
+/// `snapshot` is the result of `changes` to `before`.
+pub(super) fn report(changes: &Changes, before: &Snapshot, snapshot: &Snapshot) {
+    for field in removed_restrictions(&before.settings, &snapshot.settings) {
         tracing::warn!(
             field,
             reason = REASON,
@@ -21,11 +21,12 @@ pub(super) fn report(changes: &Changes, before: &Settings, snapshot: &Snapshot) 
         );
     }
     for ((kind, name), paths) in &changes.deleted_guards {
-        if let Some((host, path)) = paths.iter().find(|(host, path)| is_open(snapshot, host, path)) {
+        if let Some((host, path)) = paths.iter().find(|(host, path)| is_weaker(before, snapshot, host, path))
+        {
             tracing::warn!(
                 object = %ObjectRef::new(*kind, name),
                 reason = REASON,
-                "The object is deleted, and path {} of host {host} is now served without its access rules. If that is \
+                "The object is deleted or has another class, and path {} of host {host} is now served without its access rules. If that is \
                  not intended, restore it.",
                 quoted(path)
             );
@@ -33,10 +34,14 @@ pub(super) fn report(changes: &Changes, before: &Settings, snapshot: &Snapshot) 
     }
 }
 
-fn is_open(snapshot: &Snapshot, host: &HostPattern, path: &str) -> bool {
+fn is_weaker(before: &Snapshot, after: &Snapshot, host: &HostPattern, path: &str) -> bool {
     let name = host.to_string();
     [SiteKey::Http, SiteKey::Https].into_iter().any(|site| {
-        let route = snapshot.hosts_for(site, Some(&name)).find_map(|host| host.routes.find(path));
-        route.is_some_and(|route| !route.restricts_access())
+        let routes = route(before, site, &name, path).zip(route(after, site, &name, path));
+        routes.is_some_and(|(old, new)| new.action.forwards() && old.guard_missing_from(new).is_some())
     })
+}
+
+fn route<'a>(snapshot: &'a Snapshot, site: SiteKey, name: &'a str, path: &str) -> Option<&'a Route> {
+    snapshot.hosts_for(site, Some(name)).find_map(|host| host.routes.find(path)).map(|route| &**route)
 }

@@ -120,7 +120,7 @@ impl Control {
             let first = self.compiled.snapshot.revision == 0;
             let next = compile(&self.store, &changes, &self.settings, &self.compiled, now);
             let before = std::mem::replace(&mut self.compiled, next);
-            lost_guards::report(&changes, &before.snapshot.settings, &self.compiled.snapshot);
+            lost_guards::report(&changes, &before.snapshot, &self.compiled.snapshot);
             self.issuers.follow(&before, &self.compiled, &self.store, &changes);
             self.admin.inventory.update(&self.store, &changes, &self.compiled.report);
             self.admin.affected.add(Affected::by(&self.store, &changes, &before.snapshot, &self.compiled));

@@ -123,8 +123,8 @@ impl Route {
         self.guards().find(|guard| !other.has_guard(*guard))
     }
 
-    /// Whether it requires credentials of its own that are not among `others`. It is then another entrance to the
-    /// whole Service, and its rewrites may lead anywhere.
+    /// Whether it requires credentials of its own that are not among `others`, the guards of the paths that it
+    /// leads to. It is then another entrance to the whole Service, and its rewrites may lead anywhere.
     pub fn is_entrance_beside<'a>(&self, others: impl Iterator<Item = Guard<'a>> + Clone) -> bool {
         let is_own = |guard: Guard<'_>| guard.requires_identity() && others.clone().all(|it| it != guard);
         (self.policy.states_identity || self.policy.auth_filters.is_some())

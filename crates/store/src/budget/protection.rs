@@ -12,6 +12,7 @@ use portcullis_snapshot::paths::PathMatch;
 
 use super::UNKNOWN_HOST;
 use crate::objects::gateway::{FrontendTls, ListenerSpec};
+use crate::routes::effects::Effects;
 use crate::routes::gateway::{GatewayRoute, ObjectKey, RuleMatch};
 use crate::routes::guards::NamedGuard;
 use crate::routes::{PathType, RouteSet};
@@ -26,6 +27,8 @@ pub(super) struct Protection<'a> {
     places: Vec<Place<'a>>,
     /// Guards of single rules or listeners.
     single: Vec<(NamedGuard, Place<'a>)>,
+    /// Descriptions of what tokens and logins require of claims.
+    claims: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -51,7 +54,7 @@ impl<'a> Protection<'a> {
                 conditions: 0,
             }));
         }
-        Self { common: set.guards.to_vec(), places, single: Vec::new() }
+        Self { common: set.guards.to_vec(), places, ..Self::default() }
     }
 
     pub fn of_route(route: &'a GatewayRoute) -> Self {
@@ -124,6 +127,19 @@ impl<'a> Protection<'a> {
         self
     }
 
+    /// A rule that is cut off or loses its values is still valid, and admits more users.
+    pub fn with_claims(mut self, effects: &Effects) -> Self {
+        let of_token = effects.token.as_ref().map(|token| &token.required);
+        let rules = of_token.into_iter().chain(effects.oidc.as_ref().and_then(|oidc| oidc.rules.as_ref()));
+        for rule in rules.flat_map(|rules| &rules.0).filter(|_| !self.common.is_empty()) {
+            let name = quoted(&rule.name.to_string());
+            self.claims
+                .extend((!rule.any_of.is_empty()).then(|| format!("required values of the claim {name}")));
+            self.claims.push(format!("a rule for the claim {name}"));
+        }
+        self
+    }
+
     /// Describes the first guard that `other` lacks, or lacks in some place.
     pub fn beyond(&self, other: &Self) -> Option<String> {
         self.differences(other, 1, |_| false).pop().map(|it| it.description)
@@ -168,6 +184,11 @@ impl<'a> Protection<'a> {
             .filter(|it| !places.contains(it) && !places.contains(&it.widened()) && !is_kept(it));
         of_common
             .map(|guard| Difference { description: guard.name.into(), id: id(guard.kind()), is_place: false })
+            .chain(self.claims.iter().filter(|it| !other.claims.contains(it)).map(|it| Difference {
+                description: it.clone(),
+                id: id(it),
+                is_place: false,
+            }))
             .chain(of_single.map(|pair| at(&pair.0, &pair.1, id(pair))))
             .chain(of_places.map(|place| at(first, place, id(place))))
             .take(limit)
@@ -177,7 +198,11 @@ impl<'a> Protection<'a> {
     /// Those of the differences that this version does not have.
     pub fn ids(&self) -> HashSet<u64> {
         let common = self.common.iter().map(|guard| id(guard.kind()));
-        common.chain(self.single.iter().map(id)).chain(self.places.iter().map(id)).collect()
+        common
+            .chain(self.claims.iter().map(id))
+            .chain(self.single.iter().map(id))
+            .chain(self.places.iter().map(id))
+            .collect()
     }
 }
 

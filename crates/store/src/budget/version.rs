@@ -169,7 +169,9 @@ impl Version {
             };
             snippet.is_some_and(|snippet| snippet.is_passive())
         };
-        self.protection().outline(|name| guard_annotations::named(name).is_some() && !is_passive(name))
+        let outline =
+            self.protection().outline(|name| guard_annotations::named(name).is_some() && !is_passive(name));
+        set.iter().fold(outline, |outline, set| outline.with_claims(&set.effects))
     }
 
     fn protection(&self) -> Protection<'_> {

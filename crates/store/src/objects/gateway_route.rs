@@ -38,7 +38,14 @@ impl RouteObject {
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        let spec = object.member("spec");
+        let Some(spec) = object.get("spec") else {
+            diagnostics.error(
+                object,
+                "MissingField",
+                format!("the {kind} has no spec: check its spelling and indentation"),
+            );
+            return None;
+        };
         let mut hosts = items(&spec, "hostnames", diagnostics, decode_host);
         let mut seen = ahash::HashSet::default();
         hosts.retain(|host| seen.insert(host.clone()));

@@ -236,11 +236,13 @@ impl<'a> Served<'a> {
         if !reached.is_blocked() && unpassed().next().is_none() {
             return false;
         }
-        if self.rule.is_entrance_beside(reached.guards()) {
-            return false;
-        }
         let written = format!("/{}", written.split('?').next().unwrap_or(written).trim_start_matches('/'));
         let intended = self.rehearse(&canonical_path(&written).unwrap_or("/".into()));
+        if self.rule.is_entrance_beside(
+            reached.guards().chain(intended.guards().filter(|_| !intended.is_of(self.rule))),
+        ) {
+            return false;
+        }
         reached.is_blocked() && !intended.is_blocked()
             || unpassed().any(|guard| intended.guards().all(|it| it != guard))
     }
@@ -250,6 +252,10 @@ impl Rehearsal<'_> {
     fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
         let route = if let Self::Routed(_, route, _) = self { Some(route) } else { None };
         route.into_iter().flat_map(|route| route.guards())
+    }
+
+    fn is_of(&self, rule: &Route) -> bool {
+        matches!(self, Self::Routed(_, route, _) if Arc::ptr_eq(&route.stats, &rule.stats))
     }
 
     /// Whether no credential would get the request to a backend.
