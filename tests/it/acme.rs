@@ -1,6 +1,7 @@
 //! ACME against Pebble, and against a CA that fails on request.
 
 mod names;
+mod other_cas;
 mod scripted_ca;
 
 use std::fs;

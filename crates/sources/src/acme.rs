@@ -24,6 +24,7 @@ mod endpoint;
 mod forced;
 mod format;
 mod http;
+mod lenient;
 mod order;
 mod planner;
 mod record;

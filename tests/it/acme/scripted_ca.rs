@@ -13,6 +13,9 @@ use time::format_description::well_known::Rfc2822;
 
 use crate::gateway::Gateway;
 
+/// Receives the path, the number of requests for an order so far, and the usual status and body, which it may change.
+pub type Script = Box<dyn Fn(&str, usize, &mut (u16, String)) + Send>;
+
 pub struct ScriptedCa {
     server: Backend,
     roots: NamedTempFile,
@@ -21,6 +24,7 @@ pub struct ScriptedCa {
 
 pub struct State {
     pub issuer: Authority,
+    pub script: Script,
     /// With a CRL, the CA offers no renewal information.
     pub crl_url: Option<String>,
     /// Path, status and error type, optionally with a detail. Each is the response to one request.
@@ -42,6 +46,7 @@ impl ScriptedCa {
             (authority.intermediate("issuer"), Default::default());
         let state = Arc::new(Mutex::new(State {
             issuer,
+            script: Box::new(|_, _, _| ()),
             crl_url,
             errors,
             validities,
@@ -52,7 +57,10 @@ impl ScriptedCa {
         let shared = state.clone();
         let server = Backend::secured(&authority.leaf(&["localhost"]).issue(), move |request, wire| {
             let base = format!("https://{}", request.fields.get("host").unwrap());
-            let (status, body) = shared.lock().unwrap().answer(&base, &request.target, &request.body);
+            let mut state = shared.lock().unwrap();
+            let mut response = state.answer(&base, &request.target, &request.body);
+            (state.script)(&request.target, state.replaces.len(), &mut response);
+            let (status, body) = response;
             let date = time::OffsetDateTime::now_utc().format(&Rfc2822).unwrap().replace("+0000", "GMT");
             let fields = format!(
                 "Date: {date}\r\nReplay-Nonce: a\r\nLocation: {base}/order\r\nContent-Length: {}",
@@ -95,7 +103,7 @@ impl State {
         let url = |name| format!("{base}/{name}");
         let order = |status| {
             json!({
-                "status": status, "authorizations": [], "finalize": url("finalize"),
+                "status": status, "authorizations": [url("authorization")], "finalize": url("finalize"),
                 "certificate": url("certificate"), "replaces": payload["replaces"],
             })
         };
@@ -111,6 +119,9 @@ impl State {
                 order("valid")
             }
             "/order" => order("valid"),
+            "/authorization" => json!({
+                "identifier": { "type": "dns", "value": "a.example" }, "status": "valid", "challenges": [],
+            }),
             "/certificate" => return (200, self.issued.last().unwrap().pem() + self.issuer.chain_pem()),
             _ => {
                 json!({ "suggestedWindow": { "start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z" } })

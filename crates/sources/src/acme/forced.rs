@@ -46,7 +46,8 @@ pub async fn renew(
         if let Some(new) = record.newest().filter(|new| Some(new.fingerprint) != fingerprint(&before)) {
             return Ok(Some(new.pem.parse().map_err(|_| anyhow!("the stored certificate is damaged"))?));
         }
-        for entry in &record.entries {
+        // A running order may still succeed.
+        for entry in record.entries.iter().filter(|_| record.lease.is_none()) {
             let known = before.failure(&entry.directory).map_or(0, |failure| failure.count);
             if let Some(failure) =
                 entry.failure.as_ref().filter(|it| it.count > known && it.interruptions == 0)

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{anyhow, ensure};
@@ -12,7 +12,7 @@ use http::header::{DATE, HOST, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
-use portcullis_base::http_exchange;
+use portcullis_base::http_exchange::{self, ExchangeError};
 use portcullis_base::names::responder::ResponderUrl;
 use portcullis_base::outgoing::{self, Rules};
 use portcullis_tls::client::{Alpn, ClientTls};
@@ -20,6 +20,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::endpoint::client_tls;
+use super::lenient;
 
 /// In bytes. The largest responses are certificate chains.
 const MAX_BODY: usize = 256 * 1024;
@@ -37,7 +38,7 @@ impl Gate {
     }
 
     pub fn line(&self) -> Line {
-        Line { is_closed: self.0.clone(), last: Arc::default() }
+        Line { is_closed: self.0.clone(), last: Arc::default(), origin: Arc::default() }
     }
 }
 
@@ -46,26 +47,36 @@ impl Gate {
 pub struct Line {
     is_closed: Arc<AtomicBool>,
     last: Arc<Mutex<Exchange>>,
+    /// Of the server that issued the first nonce.
+    origin: Arc<OnceLock<String>>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub struct Exchange {
     /// `None` without a response.
     pub status: Option<StatusCode>,
     /// In seconds.
     pub retry_after: Option<i64>,
+    /// There is no response because of this URL, while the CA may serve all others.
+    pub is_bad_url: bool,
     pub is_for_nonce: bool,
     /// The clock of the CA.
     pub date: Option<i64>,
+    pub body: Bytes,
 }
 
 impl Line {
     pub fn last(&self) -> Exchange {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn record(&self, exchange: Exchange) {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = exchange;
+    }
+
+    /// An order keeps its URLs when the CA moves, or when its operator corrects the address.
+    fn is_elsewhere(&self, url: &str) -> bool {
+        self.origin.get().is_some_and(|own| origin(url) != *own)
     }
 }
 
@@ -93,13 +104,26 @@ impl HttpClient for Transport {
             let response = timeout(TIMEOUT, send(&tls, &url, request)).await;
             let response =
                 response.unwrap_or_else(|_| Err(anyhow!("no response within {} s", TIMEOUT.as_secs())));
-            let mut response = response.map_err(failed)?;
+            let mut response = response.map_err(|error| {
+                let is_too_large = matches!(error.downcast_ref(), Some(ExchangeError::TooLarge(_)));
+                let is_bad_url = is_too_large || line.is_elsewhere(&url);
+                line.record(Exchange { is_bad_url, ..Exchange::default() });
+                failed(error)
+            })?;
+            if is_for_nonce {
+                line.origin.get_or_init(|| origin(&url));
+            }
+            if let Some(json) = lenient::normalize(response.body()) {
+                *response.body_mut() = json.into();
+            }
             let status = response.status();
             line.record(Exchange {
                 status: Some(status),
                 retry_after: retry_after(response.headers()),
+                is_bad_url: false,
                 is_for_nonce,
                 date: date(response.headers()),
+                body: response.body().clone(),
             });
             // The library requires the field for renewal information, and panics on large values.
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(0));
@@ -120,6 +144,11 @@ impl HttpClient for Transport {
             Ok(response.map(Full::new).into())
         })
     }
+}
+
+/// Empty for an invalid URL.
+fn origin(url: &str) -> String {
+    ResponderUrl::parse_trusted(url).map(|url| url.origin()).unwrap_or_default()
 }
 
 fn date(headers: &HeaderMap) -> Option<i64> {

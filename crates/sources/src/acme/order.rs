@@ -257,7 +257,7 @@ impl Attempt<'_> {
     }
 
     async fn resume(&self, session: &Session<'_>, pending: &PendingOrder) -> Result<KeyPair, Refusal> {
-        let order = session.order(&pending.url).await.map_err(|refusal| self.doubt(refusal))?;
+        let order = session.order(&pending.url).await.map_err(doubt)?;
         self.complete(session, order, &pending.key).await
     }
 
@@ -268,24 +268,26 @@ impl Attempt<'_> {
         mut order: instant_acme::Order,
         key: &str,
     ) -> Result<KeyPair, Refusal> {
+        // Vault removes the authorizations from an invalid order.
+        let authorization = order.state().authorizations.first().map(|it| it.url.clone());
         if order.state().status == OrderStatus::Pending {
-            self.validate(session, &mut order).await.map_err(|refusal| self.doubt(refusal))?;
+            self.validate(session, &mut order).await.map_err(doubt)?;
         }
         let is_validated = order.state().status != OrderStatus::Invalid;
         if order.state().status == OrderStatus::Ready {
             let request = signing_request(&self.job.subject, key).map_err(refused)?;
             session.call(order.finalize_csr(&request)).await?;
         }
-        // The certificate may exist from here on, so only the status `invalid` ends the order.
-        let insist = |refusal: Refusal| match refusal.setback.cause {
-            Cause::Refused | Cause::Validation => refusal.because(Cause::Interrupted),
-            _ => refusal,
-        };
-        session.wait_while(&mut order, OrderStatus::Processing).await.map_err(insist)?;
+        session.wait_while(&mut order, OrderStatus::Processing).await.map_err(doubt)?;
         if order.state().status == OrderStatus::Invalid {
             let cause = if is_validated { Cause::Refused } else { Cause::Validation };
-            return Err(Setback::new(cause, &session.reason(&mut order).await).into());
+            return Err(session.reason(&mut order, authorization.as_deref(), cause).await);
         }
+        // The certificate exists, so its download is worth more attempts.
+        let insist = |refusal: Refusal| match refusal.setback.cause {
+            Cause::Refused | Cause::Validation | Cause::Unreadable => refusal.because(Cause::Interrupted),
+            _ => refusal,
+        };
         let chain = session.call(order.certificate()).await.map_err(insist)?.unwrap_or_default();
         Ok(self.accept(&chain, key, session.date())?)
     }
@@ -316,10 +318,16 @@ impl Attempt<'_> {
         let Self { client, job, .. } = *self;
         let mut authorizations = order.authorizations();
         let authorization = session.call(async { authorizations.next().await.transpose() }).await?;
-        let Some(mut authorization) = authorization.filter(|it| it.status == AuthorizationStatus::Pending)
-        else {
-            return session.wait_while(order, OrderStatus::Pending).await;
-        };
+        let mut authorization = authorization.ok_or_else(|| {
+            Setback::new(Cause::Unreadable, "the CA sent a pending order without an authorization")
+        })?;
+        let url = authorization.url().to_owned();
+        match authorization.status {
+            AuthorizationStatus::Pending => {}
+            AuthorizationStatus::Valid => return session.wait_while(order, OrderStatus::Pending).await,
+            // It cannot become valid, even if the order stays pending.
+            _ => return Err(session.reason(order, Some(&url), Cause::Validation).await),
+        }
         let mut proofs = client.solver.proofs(&job.subject, &job.request).map_err(unsolvable)?;
         proofs.retain(|proof| authorization.challenges.iter().any(|it| it.r#type == proof.challenge_type()));
         let turn = job.seen.as_ref().map_or(0, |record| record.challenge_turn);
@@ -333,34 +341,29 @@ impl Attempt<'_> {
 
         let response = storable(challenge.key_authorization().as_str())?;
         self.advance(|record| record.key_authorization = Some(response.clone())).await?;
-        let failed = |reason: &str| {
-            Setback::new(Cause::Validation, &format!("{}: {reason}", proof.failure(&job.subject)))
-        };
+        let failed = |refusal: Refusal| refusal.within(&proof.failure(&job.subject));
         proof.publish(&response).await.map_err(unsolvable)?;
         if challenge.status == ChallengeStatus::Pending {
             match session.call(challenge.set_ready()).await {
-                Err(it) if it.setback.cause == Cause::Validation => {
-                    return Err(failed(&it.setback.message).into());
-                }
+                Err(refusal) if refusal.setback.cause == Cause::Validation => return Err(failed(refusal)),
                 outcome => outcome?,
             }
         }
         session.wait_while(order, OrderStatus::Pending).await?;
         match order.state().status {
-            OrderStatus::Invalid => Err(failed(&session.reason(order).await).into()),
+            OrderStatus::Invalid => Err(failed(session.reason(order, Some(&url), Cause::Validation).await)),
             _ => Ok(()),
         }
-    }
-
-    /// A CA with lagging database replicas denies an order that it has just created, so a refusal must be repeated.
-    fn doubt(&self, refusal: Refusal) -> Refusal {
-        let is_first = refusal.setback.cause == Cause::Refused && self.interruptions() == 0;
-        if is_first { refusal.because(Cause::Interrupted) } else { refusal }
     }
 
     fn interruptions(&self) -> usize {
         self.job.entry().and_then(|entry| entry.failure.as_ref()).map_or(0, |failure| failure.interruptions)
     }
+}
+
+/// A CA with lagging database replicas denies an order that it has just created, so a refusal must be repeated.
+fn doubt(refusal: Refusal) -> Refusal {
+    if refusal.setback.cause == Cause::Refused { refusal.because(Cause::Unreadable) } else { refusal }
 }
 
 fn signing_request(subject: &Subject, key: &str) -> anyhow::Result<Vec<u8>> {

@@ -15,8 +15,6 @@ pub const WEEK: i64 = 7 * DAY;
 pub const LEASE: i64 = 30;
 /// Seconds after consecutive failures. Let's Encrypt allows five failed validations per name and hour.
 const RETRY_DELAYS: [i64; 7] = [5, 60, 600, 1800, HOUR, 3 * HOUR, 6 * HOUR];
-/// Consecutive interruptions after which an order is given up.
-const MAX_INTERRUPTIONS: usize = 10;
 /// Let's Encrypt issues five certificates per name and week. One is the regular one, and one stays in reserve.
 pub const EARLY_PER_WEEK: usize = 3;
 
@@ -96,7 +94,7 @@ pub struct PendingOrder {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Failure {
     pub count: usize,
-    /// How many of the last failures were interruptions.
+    /// How many of the last failures were interruptions, since the start of the order if there is one.
     pub interruptions: usize,
     pub retry: Delay,
     /// The CA set the delay, so nothing shortens it.
@@ -201,6 +199,7 @@ impl Record {
     pub fn begin(&mut self, directory: &str, order: PendingOrder) {
         let mut entry = self.take(directory);
         entry.1.order = Some(order);
+        entry.1.failure.iter_mut().for_each(|failure| failure.interruptions = 0);
         self.restore(entry);
     }
 
@@ -241,15 +240,18 @@ impl Record {
         }
         let (count, interruptions) =
             self.failure(directory).map_or((0, 0), |it| (it.count, it.interruptions));
-        let count = count.saturating_add(1);
-        let mut interruptions = interruptions.saturating_add((setback.cause == Cause::Interrupted).into());
-        let backoff = retry_delay(count).min(self.longest_delay(now));
+        let longest = self.longest_delay(now);
         let lifetime = self.newest().map_or(90 * DAY, Certificate::lifetime);
         self.take("");
         let (position, mut entry) = self.take(directory);
 
-        let is_stuck = interruptions >= MAX_INTERRUPTIONS;
-        if is_stuck || !matches!(setback.cause, Cause::Interrupted | Cause::Limit(_)) {
+        let resumptions = setback.cause.resumptions();
+        let is_stuck = entry.order.is_some() && resumptions.is_some_and(|limit| interruptions >= limit);
+        // A new order takes over the attempt of a stuck one, so the host keeps its schedule.
+        let count = count.saturating_add((!is_stuck).into());
+        let backoff = if is_stuck { 0 } else { retry_delay(count).min(longest) };
+        let mut interruptions = interruptions.saturating_add(resumptions.is_some().into());
+        if is_stuck || matches!(setback.cause, Cause::Refused | Cause::Validation | Cause::Unusable) {
             (entry.order, self.key_authorization, interruptions) = (None, None, 0);
         }
         if is_stuck || setback.cause == Cause::Validation {
@@ -337,7 +339,9 @@ mod tests {
             (Cause::Outage, true, 0),
             (Cause::Limit(Scope::Account), true, 0),
             (Cause::Limit(Scope::Name), true, 0),
+            (Cause::Processing, true, 0),
             (Cause::Interrupted, true, 0),
+            (Cause::Unreadable, true, 0),
             (Cause::Refused, false, 0),
             (Cause::Validation, false, 1),
         ] {
@@ -353,14 +357,33 @@ mod tests {
     }
 
     #[test]
-    fn an_order_that_never_completes_is_given_up() {
-        let mut record = Record::default();
-        record.begin(CA, order());
-        for _ in 0..MAX_INTERRUPTIONS {
-            assert!(record.entries[0].order.is_some());
-            fail(&mut record, Cause::Interrupted, 0);
+    fn a_stuck_order_is_replaced_within_its_attempt() {
+        for (cause, expected) in [
+            (Cause::Unreadable, &[0, 5, 65, 665][..]),
+            (Cause::Interrupted, &[0, 665, 665 + 1800 + 4 * HOUR]),
+            (Cause::Processing, &[0, 665 + 1800 + 22 * HOUR]),
+        ] {
+            let (mut record, mut now, mut orders) = (Record::default(), 0, Vec::new());
+            for _ in 0..20 {
+                if record.entry(CA).is_none_or(|entry| entry.order.is_none()) {
+                    record.begin(CA, order());
+                    orders.push(now);
+                }
+                now = fail(&mut record, cause.clone(), now);
+            }
+            assert!(orders.starts_with(expected), "{cause:?}: {orders:?}");
         }
-        assert!(record.entries[0].order.is_none());
+    }
+
+    #[test]
+    fn interruptions_without_an_order_keep_their_delay_and_do_not_count_against_the_next_one() {
+        let mut record = Record::default();
+        for count in 1..6 {
+            assert_eq!(fail(&mut record, Cause::Unreadable, 0), retry_delay(count));
+        }
+        record.begin(CA, order());
+        fail(&mut record, Cause::Unreadable, 0);
+        assert!(record.entries[0].order.is_some());
     }
 
     #[test]

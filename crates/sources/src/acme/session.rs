@@ -6,14 +6,15 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use http::StatusCode;
 use instant_acme::{
-    Account, CertificateIdentifier, Error, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
+    Account, AuthorizationState, CertificateIdentifier, Error, Identifier, NewAccount, NewOrder, Order,
+    OrderStatus, Problem,
 };
 use portcullis_base::causes::with_causes;
 use tokio::time::{Instant, sleep};
 
 use super::accounts::AccountConfig;
 use super::certificate::{Certificate, Confidential};
-use super::http::{Line, Transport};
+use super::http::{Exchange, Line, Transport};
 use super::renewal::Suggestion;
 use super::setback::{Cause, Scope, Setback};
 use super::subject::Subject;
@@ -55,6 +56,13 @@ impl Refusal {
 
     pub fn because(mut self, cause: Cause) -> Self {
         self.setback.cause = cause;
+        self
+    }
+
+    /// Puts `context` before the message, whose end may be cut off.
+    pub fn within(mut self, context: &str) -> Self {
+        let Setback { cause, message, retry_after } = self.setback;
+        self.setback = Setback { retry_after, ..Setback::new(cause, &format!("{context}: {message}")) };
         self
     }
 }
@@ -107,9 +115,12 @@ impl<'a> Session<'a> {
             Some(Error::Api(problem)) => Some(problem),
             _ => None,
         };
-        let kind = problem.and_then(|it| it.r#type.as_deref()?.strip_prefix("urn:ietf:params:acme:error:"));
+        let kind = problem.and_then(kind_of);
         let last = self.line.last();
         let cause = match last.status {
+            // The library cannot form a request from a URL of the CA.
+            _ if matches!(error.downcast_ref(), Some(Error::Http(_))) => Cause::Unreadable,
+            None if last.is_bad_url => Cause::Interrupted,
             None => Cause::Outage,
             Some(status) if matches!(status.as_u16(), 502..=504) => Cause::Outage,
             Some(status) if status == StatusCode::TOO_MANY_REQUESTS || kind == Some("rateLimited") => {
@@ -117,7 +128,8 @@ impl<'a> Session<'a> {
                 Cause::Limit(Scope::of(detail.unwrap_or_default(), self.subject))
             }
             Some(_) if last.is_for_nonce => Cause::Outage,
-            Some(status) if problem.is_none() || status.is_server_error() => Cause::Interrupted,
+            Some(status) if status.is_server_error() => Cause::Interrupted,
+            Some(_) if problem.is_none() => Cause::Unreadable,
             Some(_) if matches!(kind, Some("badNonce" | "orderNotReady")) => Cause::Interrupted,
             // The problem is that of a challenge or an order.
             Some(status) if status.is_success() => Cause::Validation,
@@ -175,13 +187,27 @@ impl<'a> Session<'a> {
             Cause::Refused => {
                 mentions_it || ["alreadyReplaced", "conflict", "malformed", "unauthorized"].contains(&&**kind)
             }
-            Cause::Interrupted => mentions_it || self.line.last().status.is_some_and(|it| it.is_success()),
+            Cause::Interrupted | Cause::Unreadable => {
+                mentions_it || self.line.last().status.is_some_and(|it| it.is_success())
+            }
             _ => false,
         }
     }
 
     pub async fn order(&self, url: &str) -> Result<Order, Refusal> {
         self.call(self.account.order(url.to_owned())).await
+    }
+
+    /// POST-as-GET (RFC 8555, section 6.3). The library has that only for orders, so its failure to parse one is
+    /// expected.
+    pub async fn fetch(&self, url: &str) -> Result<Exchange, Refusal> {
+        let request = async {
+            match self.account.order(url.to_owned()).await {
+                Ok(_) | Err(Error::Json(_)) => Ok(self.line.last()),
+                Err(error) => Err(error),
+            }
+        };
+        self.call(request).await
     }
 
     /// Polls for as long as the order has `status`, and not before a `Retry-After`.
@@ -192,7 +218,9 @@ impl<'a> Session<'a> {
             let delay = backoff.max(Duration::from_secs(retry_after.unwrap_or(0).unsigned_abs()));
             if Instant::now() + delay > deadline {
                 let message = "the CA is still working on the order";
-                return Err(Setback { retry_after, ..Setback::new(Cause::Interrupted, message) }.into());
+                let cause =
+                    if status == OrderStatus::Processing { Cause::Processing } else { Cause::Interrupted };
+                return Err(Setback { retry_after, ..Setback::new(cause, message) }.into());
             }
             sleep(delay).await;
             backoff = backoff.mul_f32(1.5).min(LONGEST_POLL);
@@ -201,16 +229,17 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Why an order is invalid. Most CAs report that only in the challenge.
-    pub async fn reason(&self, order: &mut Order) -> String {
-        let of_order = order.state().error.clone();
+    /// Why an order failed. Most CAs report that only in a challenge of its `authorization`.
+    pub async fn reason(&self, order: &mut Order, authorization: Option<&str>, cause: Cause) -> Refusal {
         let of_challenge = async {
-            let mut authorizations = order.authorizations();
-            let Some(mut authorization) = authorizations.next().await.transpose()? else { return Ok(None) };
-            Ok(authorization.refresh().await?.challenges.iter().find_map(|it| it.error.clone()))
+            let body = self.fetch(authorization?).await.ok()?.body;
+            let state: AuthorizationState = serde_json::from_slice(&body).ok()?;
+            state.challenges.into_iter().find_map(|it| it.error)
         };
-        let problem = self.call(of_challenge).await.ok().flatten().or(of_order);
-        problem.as_ref().map_or_else(|| "the order is invalid".to_owned(), Problem::to_string)
+        let problem = of_challenge.await.or_else(|| order.state().error.clone());
+        let message = problem.as_ref().map_or_else(|| "the order is invalid".to_owned(), Problem::to_string);
+        let kind = problem.as_ref().and_then(kind_of).unwrap_or_default().to_owned();
+        Refusal { setback: Setback::new(cause, &message), kind }
     }
 
     pub async fn suggestion(&self, certificate: &Certificate) -> Result<Suggestion, Setback> {
@@ -227,6 +256,10 @@ impl<'a> Session<'a> {
             Suggestion::Window { info, retry_after: self.line.last().retry_after }
         }))
     }
+}
+
+fn kind_of(problem: &Problem) -> Option<&str> {
+    problem.r#type.as_deref()?.strip_prefix("urn:ietf:params:acme:error:")
 }
 
 /// Without directory or account no name can be ordered, whatever the reason.

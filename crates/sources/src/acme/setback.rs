@@ -23,9 +23,14 @@ pub enum Cause {
     Outage,
     /// A rate limit. The order stays as it is.
     Limit(Scope),
+    /// The CA has the signing request and has not issued yet. The order is resumed.
+    Processing,
     /// An error that may pass, for this name only. The order is resumed.
     Interrupted,
-    /// The CA refused the order, or no longer has it.
+    /// The CA denies that it has the order, or its response cannot be parsed. The order is resumed once, because a
+    /// lagging database replica or the page of a proxy looks the same.
+    Unreadable,
+    /// The CA refused the order.
     Refused,
     /// The CA could not validate the challenge. The next order uses another type.
     Validation,
@@ -50,6 +55,19 @@ impl Setback {
 
     pub fn concerns_all_names(&self) -> bool {
         matches!(self.cause, Cause::Outage | Cause::Limit(Scope::Account))
+    }
+}
+
+impl Cause {
+    /// For an interruption: how often an order is resumed before a new one replaces it. The order may have a
+    /// certificate already, and CAs limit those.
+    pub fn resumptions(&self) -> Option<usize> {
+        match self {
+            Self::Unreadable => Some(1),
+            Self::Interrupted => Some(3),
+            Self::Processing => Some(9),
+            Self::Outage | Self::Limit(_) | Self::Refused | Self::Validation | Self::Unusable => None,
+        }
     }
 }
 

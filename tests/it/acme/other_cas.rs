@@ -1,0 +1,79 @@
+//! CAs that respond differently from Let's Encrypt.
+
+use portcullis::testing::backend::refusing_address;
+use serde_json::{Value, json};
+
+use super::scripted_ca::ScriptedCa;
+use super::{ingress, reported};
+use crate::gateway::{Gateway, Setup};
+
+fn start(ca: &ScriptedCa, settings: &str) -> Gateway {
+    let setup = Setup::new().setting(&ca.settings()).setting(&format!("state-dir: state\n{settings}"));
+    setup.ingress(&ingress("a.example")).start()
+}
+
+/// Its first order is pending, with `fields` replaced, and `path` has this response until there is a second order.
+fn with_a_bad_first_order(fields: Value, path: &'static str, status: u16, body: &str) -> ScriptedCa {
+    let (ca, body) = (ScriptedCa::start(), body.to_owned());
+    ca.state.lock().unwrap().script = Box::new(move |target, orders, response| {
+        if orders == 1 && target == path {
+            *response = (status, body.clone());
+        } else if orders == 1 && ["/new-order", "/order"].contains(&target) {
+            let mut order: Value = serde_json::from_str(&response.1).unwrap();
+            order["status"] = json!("pending");
+            order.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+            response.1 = order.to_string();
+        }
+    });
+    ca
+}
+
+#[test]
+fn an_order_that_cannot_be_continued_is_replaced_at_the_next_attempt() {
+    let identifier = json!({ "type": "dns", "value": "a.example" });
+    let expired = json!({ "identifier": identifier, "status": "expired", "challenges": null }).to_string();
+    let cases = [
+        (json!({}), "/order", 200, r#"{"status": "invalid", "authorizations": null}"#),
+        (json!({}), "/order", 200, r#"{"status": "expired"}"#),
+        (json!({}), "/order", 200, "<html>"),
+        (json!({}), "/order", 404, "not found"),
+        (json!({}), "/order", 400, r#"{"detail": "no such order", "subproblems": null}"#),
+        (json!({}), "/authorization", 200, "{}"),
+        (json!({}), "/authorization", 200, &expired),
+        (json!({ "authorizations": null }), "", 0, ""),
+        (json!({ "authorizations": ["not a URL"] }), "", 0, ""),
+        (json!({ "status": "ready", "finalize": null }), "", 0, ""),
+    ];
+    let running = cases.map(|(fields, path, status, body)| {
+        let ca = with_a_bad_first_order(fields.clone(), path, status, body);
+        (start(&ca, ""), ca, format!("{fields} {path} {body}"))
+    });
+    for (gateway, ca, case) in running {
+        eprintln!("{case}");
+        ca.wait_until_served(&gateway, "a.example", 0);
+        assert_eq!(ca.state.lock().unwrap().replaces.len(), 2);
+    }
+}
+
+#[test]
+fn an_order_with_an_unreachable_url_is_no_outage_of_the_ca() {
+    let url = format!("https://{}/authorization", refusing_address());
+    let ca = with_a_bad_first_order(json!({ "authorizations": [url] }), "", 0, "");
+    let gateway = start(&ca, "");
+    reported(&gateway, &url);
+    // An outage is not stored, and would never end the order.
+    let state = std::fs::read_to_string(gateway.path("state/acme/state")).unwrap();
+    assert!(state.contains(&url) && state.contains("interruptions"));
+}
+
+#[test]
+fn one_unreadable_response_costs_no_certificate() {
+    let ca = ScriptedCa::start();
+    ca.state.lock().unwrap().script = Box::new(|path, _, response| {
+        if path == "/finalize" {
+            response.1 = "<html>".into();
+        }
+    });
+    ca.wait_until_served(&start(&ca, ""), "a.example", 0);
+    assert_eq!(ca.state.lock().unwrap().replaces.len(), 1);
+}
