@@ -95,6 +95,7 @@ impl Pebble {
             ("PEBBLE_VA_NOSLEEP", "1"),
             ("PEBBLE_WFE_NONCEREJECT", "0"),
             ("PEBBLE_AUTHZREUSE", "100"),
+            ("PEBBLE_ALTERNATE_ROOTS", "2"),
         ]);
         self.processes.push(command.spawn().expect("a process"));
         eventually(program, || listens.iter().all(|address| TcpStream::connect(address).is_ok()));
@@ -118,7 +119,12 @@ impl Pebble {
 
     /// The root of issued certificates, in PEM.
     pub fn issuing_root(&self) -> String {
-        Client::tls(self.management, None).get("localhost", "/roots/0").text()
+        self.root_of_chain(0)
+    }
+
+    /// Chains 1 and 2 are the alternate ones.
+    pub fn root_of_chain(&self, number: usize) -> String {
+        Client::tls(self.management, None).get("localhost", &format!("/roots/{number}")).text()
     }
 
     /// Moves the renewal window of a certificate into the past.

@@ -138,6 +138,22 @@ choice! {
 }
 
 choice! {
+    /// Key of the certificates that ACME orders.
+    AcmeKeyType {
+        /// ECDSA on the curve P-256.
+        EcdsaP256 = "ecdsa-p256",
+        /// ECDSA on the curve P-384.
+        EcdsaP384 = "ecdsa-p384",
+        /// RSA with 2048 bits.
+        Rsa2048 = "rsa-2048",
+        /// RSA with 3072 bits.
+        Rsa3072 = "rsa-3072",
+        /// RSA with 4096 bits.
+        Rsa4096 = "rsa-4096",
+    }
+}
+
+choice! {
     /// Selection of the requests whose spans are recorded.
     Sampler {
         /// All requests.

@@ -13,8 +13,8 @@ use portcullis_base::names::responder::ResponderUrl;
 
 use self::generate::settings;
 use super::choices::{
-    AcmeChallenge, ForwardClientCert, HttpVersion, LoadBalance, LogFormat, LogLevel, NextUpstream, OnOff,
-    RestartMode, Sampler, Source, TlsVersion,
+    AcmeChallenge, AcmeKeyType, ForwardClientCert, HttpVersion, LoadBalance, LogFormat, LogLevel,
+    NextUpstream, OnOff, RestartMode, Sampler, Source, TlsVersion,
 };
 use super::field::{Class, Field, SettingChange, Unit, kebab_case};
 use super::gateway_addresses::{GatewayAddresses, PortMapping};
@@ -390,6 +390,13 @@ settings! {
     /// of the CA.
     acme_profile: Option<String> = None,
         Restart("issuers are started with the process"), None, "shortlived";
+    /// Key type of the certificates of `acme-directory`. Applies from the next order.
+    acme_key_type: AcmeKeyType = AcmeKeyType::EcdsaP256,
+        Restart("issuers are started with the process"), None, "rsa-2048";
+    /// Selects among the chains that the CA offers, by the common name of the issuer of the topmost certificate. Applies
+    /// from the next order. Without a match, the gateway uses the default chain of the CA.
+    acme_preferred_chain: Option<String> = None,
+        Restart("issuers are started with the process"), None, "ISRG Root X1";
     /// YAML file with ACME accounts for particular domains, see [acme.md](acme.md#several-accounts).
     acme_accounts: Option<PathBuf> = None,
         Restart("issuers are started with the process"), None, "/etc/portcullis/acme-accounts.yaml";

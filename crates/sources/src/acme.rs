@@ -17,6 +17,7 @@
 mod accounts;
 mod ask;
 mod certificate;
+mod chain;
 mod challenge;
 pub(crate) mod dns;
 mod document;
@@ -24,6 +25,7 @@ mod endpoint;
 mod forced;
 mod format;
 mod http;
+mod key;
 mod lenient;
 mod order;
 mod planner;

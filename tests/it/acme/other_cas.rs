@@ -1,11 +1,16 @@
 //! CAs that respond differently from Let's Encrypt.
 
+use std::fs;
+
 use portcullis::testing::backend::refusing_address;
 use serde_json::{Value, json};
+use x509_parser::parse_x509_certificate;
+use x509_parser::pem::parse_x509_pem;
 
 use super::scripted_ca::ScriptedCa;
-use super::{ingress, reported};
+use super::{add, certificate, ingress, pebble, reported, setup};
 use crate::gateway::{Gateway, Setup};
+use crate::proxy_command::curl;
 
 fn start(ca: &ScriptedCa, settings: &str) -> Gateway {
     let setup = Setup::new().setting(&ca.settings()).setting(&format!("state-dir: state\n{settings}"));
@@ -62,7 +67,7 @@ fn an_order_with_an_unreachable_url_is_no_outage_of_the_ca() {
     let gateway = start(&ca, "");
     reported(&gateway, &url);
     // An outage is not stored, and would never end the order.
-    let state = std::fs::read_to_string(gateway.path("state/acme/state")).unwrap();
+    let state = fs::read_to_string(gateway.path("state/acme/state")).unwrap();
     assert!(state.contains(&url) && state.contains("interruptions"));
 }
 
@@ -76,4 +81,54 @@ fn one_unreadable_response_costs_no_certificate() {
     });
     ca.wait_until_served(&start(&ca, ""), "a.example", 0);
     assert_eq!(ca.state.lock().unwrap().replaces.len(), 1);
+}
+
+#[test]
+fn each_key_type_is_ordered_and_served() {
+    for (key_type, bits) in
+        [("ecdsa-p256", 256), ("ecdsa-p384", 384), ("rsa-2048", 2048), ("rsa-3072", 3072), ("rsa-4096", 4096)]
+    {
+        let ca = ScriptedCa::start();
+        let gateway = start(&ca, &format!("acme-key-type: {key_type}"));
+        ca.wait_until_served(&gateway, "a.example", 0);
+        let der = gateway.tls_client("a.example").wire.certificate();
+        assert_eq!(parse_x509_certificate(&der).unwrap().1.public_key().parsed().unwrap().key_size(), bits);
+    }
+}
+
+#[test]
+fn a_refused_key_names_the_setting() {
+    let ca = ScriptedCa::start();
+    ca.state.lock().unwrap().errors = vec![("/finalize", 400, "badCSR: only RSA")];
+    reported(&start(&ca, ""), "set acme-key-type, or key-type in acme-accounts): API error: only RSA");
+}
+
+#[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
+fn the_preferred_chain_is_served_and_otherwise_the_default_one() {
+    let mut pebble = pebble();
+    let gateway = setup(&pebble).setting("acme-preferred-chain: Unknown Root").start();
+    pebble.start(gateway.http, gateway.https, json!({}));
+    let verifies = |host: &str, chain| {
+        certificate(&gateway, host);
+        fs::write(gateway.path("root"), pebble.root_of_chain(chain)).unwrap();
+        curl(&gateway.path("root"), host, gateway.https.port()) == "503"
+    };
+    add(&gateway, "a.example");
+    assert!(verifies("a.example", 0));
+    reported(&gateway, "using the default chain: set acme-preferred-chain");
+
+    let (_, root) = parse_x509_pem(pebble.root_of_chain(2).as_bytes()).unwrap();
+    let root = root.parse_x509().unwrap();
+    let name = root.subject().iter_common_name().next().unwrap().as_str().unwrap();
+    assert!(gateway.log().contains(name), "the warning lists the offered issuers");
+    let accounts = json!([{
+        "domains": ["b.example"], "email": "it@example.com", "directory": pebble.directory(),
+        "roots": pebble.roots(), "preferred-chain": name,
+    }]);
+    fs::write(gateway.path("accounts"), accounts.to_string()).unwrap();
+    gateway.set("acme-accounts: accounts");
+    gateway.restart();
+    add(&gateway, "b.example");
+    assert!(verifies("b.example", 2) && !verifies("b.example", 0));
 }

@@ -11,7 +11,8 @@ use portcullis_base::names::domains::is_within;
 use portcullis_base::names::responder::ResponderUrl;
 use portcullis_base::text;
 use portcullis_settings::Settings;
-use serde::Deserialize;
+use portcullis_settings::choices::AcmeKeyType;
+use serde::{Deserialize, Deserializer, de};
 use zeroize::Zeroizing;
 
 use super::subject::Subject;
@@ -32,9 +33,20 @@ pub struct AccountConfig {
     eab_key_id: Option<String>,
     eab_key_file: Option<PathBuf>,
     pub profile: Option<String>,
+    #[serde(default = "default_key_type", deserialize_with = "key_type")]
+    pub key_type: AcmeKeyType,
+    pub preferred_chain: Option<String>,
     /// Used only if the first CA of a name does not issue.
     #[serde(default)]
     fallback: bool,
+}
+
+fn default_key_type() -> AcmeKeyType {
+    Settings::default().acme_key_type
+}
+
+fn key_type<'de, D: Deserializer<'de>>(field: D) -> Result<AcmeKeyType, D::Error> {
+    String::deserialize(field)?.parse().map_err(|error| de::Error::custom(format!("key-type: {error}")))
 }
 
 #[derive(Default)]
@@ -57,6 +69,8 @@ impl Accounts {
                 eab_key_id: settings.acme_eab_key_id.clone(),
                 eab_key_file: settings.acme_eab_key_file.clone(),
                 profile: settings.acme_profile.clone(),
+                key_type: settings.acme_key_type,
+                preferred_chain: settings.acme_preferred_chain.clone(),
                 fallback: false,
             };
             accounts.push(account.validated().map_err(|error| anyhow!("acme-{error:#}"))?);
@@ -162,5 +176,19 @@ mod tests {
         assert_eq!(accounts.of(&subject("shop.example")), [0, 2]);
         assert_eq!(accounts.of(&subject("*.corp.example")), [1]);
         assert!(accounts.of(&subject("a.test")).is_empty());
+    }
+
+    #[test]
+    fn an_account_has_its_own_key_type() {
+        let account = |fields| {
+            parse(&format!(
+                "- {{ domains: [example], email: a@b, directory: 'https://ca.example/', {fields} }}"
+            ))
+            .map(|accounts| accounts[0].key_type)
+        };
+        assert_eq!(account("").unwrap(), AcmeKeyType::EcdsaP256);
+        assert_eq!(account("key-type: rsa-3072").unwrap(), AcmeKeyType::Rsa3072);
+        let error = account("key-type: rsa").unwrap_err().to_string();
+        assert!(error.contains("key-type: expected one of ecdsa-p256, "), "{error}");
     }
 }

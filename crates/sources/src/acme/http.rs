@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{anyhow, ensure};
 use bytes::Bytes;
-use http::header::{DATE, HOST, RETRY_AFTER};
+use http::header::{DATE, HOST, LINK, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
@@ -62,6 +62,8 @@ pub struct Exchange {
     pub is_for_nonce: bool,
     /// The clock of the CA.
     pub date: Option<i64>,
+    /// The links with the relation `alternate`.
+    pub alternates: Vec<String>,
     pub body: Bytes,
 }
 
@@ -123,6 +125,7 @@ impl HttpClient for Transport {
                 is_bad_url: false,
                 is_for_nonce,
                 date: date(response.headers()),
+                alternates: alternates(response.headers()),
                 body: response.body().clone(),
             });
             // The library requires the field for renewal information, and panics on large values.
@@ -149,6 +152,22 @@ impl HttpClient for Transport {
 /// Empty for an invalid URL.
 fn origin(url: &str) -> String {
     ResponderUrl::parse_trusted(url).map(|url| url.origin()).unwrap_or_default()
+}
+
+/// RFC 8288, section 3. A field may have several links, and a link several relations.
+fn alternates(headers: &HeaderMap) -> Vec<String> {
+    let is_alternate = |parameter: &str| {
+        parameter.split_once('=').is_some_and(|(name, relations)| {
+            name.trim().eq_ignore_ascii_case("rel")
+                && relations.split(['"', ' ', ',']).any(|it| it.eq_ignore_ascii_case("alternate"))
+        })
+    };
+    let fields = headers.get_all(LINK).iter().filter_map(|field| field.to_str().ok());
+    let links = fields.flat_map(|field| field.split('<')).filter_map(|link| link.split_once('>'));
+    links
+        .filter(|(_, parameters)| parameters.split(';').any(is_alternate))
+        .map(|(url, _)| url.into())
+        .collect()
 }
 
 fn date(headers: &HeaderMap) -> Option<i64> {
@@ -190,6 +209,17 @@ async fn send(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn alternates_are_read_from_all_links() {
+        let fields = [
+            r#"<https://ca/dir>;rel="index", <https://ca/1,a;b>;rel="alternate",<https://ca/up>; rel=up"#,
+            r#"<https://ca/2>; title="a"; REL = alternate, <https://ca/3>; rel="up Alternate""#,
+            r#"<https://ca/4>; title="alternate", ><<;rel=alternate"#,
+        ];
+        let headers = fields.map(|field| (LINK, HeaderValue::from_static(field))).into_iter().collect();
+        assert_eq!(alternates(&headers), ["https://ca/1,a;b", "https://ca/2", "https://ca/3"]);
+    }
 
     #[test]
     fn retry_after_is_a_bounded_delay() {

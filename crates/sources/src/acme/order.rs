@@ -14,9 +14,11 @@ use zeroize::Zeroizing;
 use super::accounts::AccountConfig;
 use super::ask::Ask;
 use super::certificate::{Certificate, Confidential, Pem};
+use super::chain;
 use super::challenge::Solver;
 use super::document::{Claim, Document, Pause, Place};
 use super::http::Gate;
+use super::key::{Generator, signing_request};
 use super::planner::{Check, Job, Order, Ordered, Report};
 use super::record::{LEASE, PendingOrder, Record};
 use super::renewal::Suggestion;
@@ -36,6 +38,8 @@ const MAX_REFUSALS: usize = 6;
 const CLOCK_SKEW: i64 = 300;
 /// In bytes: URLs and tokens of the CA that are stored.
 const MAX_STORED_TEXT: usize = 512;
+const BAD_KEY: &str =
+    "the CA refused the CSR (if it requires another key, set acme-key-type, or key-type in acme-accounts)";
 
 pub struct Client {
     pub storage: Rc<Storage>,
@@ -50,6 +54,7 @@ pub struct Client {
 #[derive(Default)]
 pub struct Contact {
     pub gate: Gate,
+    keys: Generator,
     /// Concurrent orders wait for one registration, and share its failure.
     registration: Mutex<Option<(Instant, Setback)>>,
 }
@@ -221,6 +226,9 @@ impl Attempt<'_> {
                 client.storage.update(Place::Main, forget).await.map_err(unstored)?;
                 Err(refusal.because(Cause::Refused).setback)
             }
+            Err(refusal) if matches!(&*refusal.kind, "badCSR" | "badPublicKey") => {
+                Err(refusal.within(BAD_KEY).setback)
+            }
             outcome => outcome.map_err(|refusal| refusal.setback),
         }
     }
@@ -248,7 +256,8 @@ impl Attempt<'_> {
 
     async fn begin(&self, session: &Session<'_>, account: &str) -> Result<KeyPair, Refusal> {
         let job = self.job;
-        let key = rcgen::KeyPair::generate().map_err(|error| refused(error.into()))?.serialize_pem().into();
+        let key =
+            self.client.contacts[job.issuer].keys.generate(job.account.key_type).await.map_err(refused)?;
         let replaces = job.replaces.as_ref().filter(|_| self.interruptions() < MAX_ATTEMPTS_WITH_REPLACES);
         let order = session.new_order(job.account.profile.as_deref(), replaces).await?;
         let pending = PendingOrder { url: storable(order.url())?, account: account.to_owned(), key };
@@ -289,7 +298,11 @@ impl Attempt<'_> {
             _ => refusal,
         };
         let chain = session.call(order.certificate()).await.map_err(insist)?.unwrap_or_default();
-        Ok(self.accept(&chain, key, session.date())?)
+        let pair = self.accept(&chain, key, session.date())?;
+        Ok(match &self.job.account.preferred_chain {
+            Some(issuer) => chain::prefer(session, &self.job.subject, issuer, pair, key).await,
+            None => pair,
+        })
     }
 
     /// `date` is the time at the CA. Our own clock may be wrong, so it decides only if that keeps a valid certificate.
@@ -364,13 +377,6 @@ impl Attempt<'_> {
 /// A CA with lagging database replicas denies an order that it has just created, so a refusal must be repeated.
 fn doubt(refusal: Refusal) -> Refusal {
     if refusal.setback.cause == Cause::Refused { refusal.because(Cause::Unreadable) } else { refusal }
-}
-
-fn signing_request(subject: &Subject, key: &str) -> anyhow::Result<Vec<u8>> {
-    let mut params = rcgen::CertificateParams::new([subject.to_string()])?;
-    params.distinguished_name = rcgen::DistinguishedName::new();
-    let key = Zeroizing::new(rcgen::KeyPair::from_pem(key)?);
-    Ok(params.serialize_request(&*key)?.der().to_vec())
 }
 
 fn storable(text: &str) -> Result<String, Setback> {

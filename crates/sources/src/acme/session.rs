@@ -105,6 +105,11 @@ impl<'a> Session<'a> {
         self.line.last().date
     }
 
+    /// The URLs of the other chains, if the last response was a certificate.
+    pub fn alternates(&self) -> Vec<String> {
+        self.line.last().alternates
+    }
+
     /// Runs requests of `instant_acme` and classifies their error.
     pub async fn call<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Refusal> {
         contained(async { Ok(request.await?) }).await.map_err(|error| self.classify(&error))

@@ -1,0 +1,47 @@
+//! Selection among the chains that a CA offers for a certificate (RFC 8555, section 7.4.2).
+
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::revocation::certificate::RevocationFacts;
+
+use super::session::Session;
+use super::subject::Subject;
+
+const MAX_ALTERNATES: usize = 8;
+
+/// Must follow the download of `default`. Never fails, because any chain is better than no certificate.
+pub async fn prefer(
+    session: &Session<'_>,
+    host: &Subject,
+    wanted: &str,
+    default: KeyPair,
+    key: &str,
+) -> KeyPair {
+    let mut offered = vec![top_issuer(&default)];
+    if offered == [wanted] {
+        return default;
+    }
+    for url in session.alternates().iter().take(MAX_ALTERNATES) {
+        let pair = session.fetch(url).await.map_err(|refusal| refusal.setback.message).and_then(|response| {
+            KeyPair::parse(&response.body, key.as_bytes()).map_err(|error| error.to_string())
+        });
+        match pair {
+            // Only the leaf of the default chain has been checked.
+            Ok(pair) if pair.fingerprint != default.fingerprint => {}
+            Ok(pair) if top_issuer(&pair) == wanted => return pair,
+            Ok(pair) => offered.push(top_issuer(&pair)),
+            Err(error) => tracing::warn!(%host, error, "cannot download an alternate chain"),
+        }
+    }
+    tracing::warn!(
+        %host,
+        wanted,
+        offered = offered.join(", "),
+        "using the default chain: set acme-preferred-chain, or preferred-chain in acme-accounts, to an offered issuer"
+    );
+    default
+}
+
+fn top_issuer(pair: &KeyPair) -> String {
+    let top = pair.certified.cert.last().and_then(|der| RevocationFacts::read(der));
+    top.map(|it| it.issuer_common_name).unwrap_or_default()
+}
