@@ -7,8 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use portcullis::clock::now;
-use portcullis::testing::certificates::Authority;
+use portcullis::testing::backend::{After, Backend};
+use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::eventually;
+use portcullis::testing::openssl::certificate_pem;
+use portcullis_certs::ocsp::testing::{Ca, UnsignedResponse};
 use portcullis_certs::revocation::testing::UnsignedList;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
@@ -102,6 +105,47 @@ fn a_certificate_in_a_crl_is_reported_and_served_until_it_is_replaced() {
     site.write_secret("a", &pair(8));
     until_verdict(&site, "a.test", "good");
     eventually("no problem", || site.reasons().is_empty());
+}
+
+#[test]
+fn acme_roots_cover_crls_and_ocsp_responders_over_https() {
+    let (web, body) = (Authority::new("web servers"), Arc::new(Mutex::new(HashMap::<bool, Vec<u8>>::new())));
+    let shared = body.clone();
+    let server = Backend::secured(&web.leaf(&["localhost"]).issue(), move |request, wire| {
+        let body = shared.lock().unwrap()[&(request.target == "/1.crl")].clone();
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
+        _ = wire.send([head.as_bytes(), &body].concat());
+        After::Close
+    });
+    let url = format!("https://localhost:{}", server.address().port());
+
+    let ca = Authority::new("root").intermediate("issuer");
+    let listed = ca.leaf(&["crl.test"]).crl_urls(&[&format!("{url}/1.crl")]).issue();
+    body.lock().unwrap().insert(true, UnsignedList::new(&ca, now() - 60, now() + DAY).sign());
+    let ca = Ca::new("with a responder");
+    let leaf = ca.leaf().names(&["ocsp.test"]).urls(&[&url]).issue();
+    let response = UnsignedResponse::good(&leaf.der, &ca.der, now().cast_unsigned()).sign(&ca.signer());
+    body.lock().unwrap().insert(false, response);
+    let stapled = PemPair {
+        leaf_pem: certificate_pem(&leaf.der),
+        chain_pem: certificate_pem(&ca.der),
+        key_pem: leaf.key.serialize_pem(),
+    };
+
+    let mut plan = Plan::new().setting("ocsp-allowed-cidrs: [127.0.0.0/8]");
+    for (name, pair) in [("crl", &listed), ("ocsp", &stapled)] {
+        plan = plan.secret(name, pair).file(&format!("{name}.yaml"), bound(name, &format!("{name}.test")));
+    }
+    let site = plan.start();
+    site.until_reason("CrlFailed");
+    site.until_reason("OcspFailed");
+    assert!(server.requests().is_empty());
+
+    let roots = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&roots, web.pem()).unwrap();
+    site.set(&format!("acme-roots: {}", roots.path().display()));
+    until_verdict(&site, "crl.test", "good");
+    until_verdict(&site, "ocsp.test", "good");
 }
 
 #[test]

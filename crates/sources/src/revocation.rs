@@ -34,7 +34,7 @@ pub use context::Environment;
 use context::{Context, Task};
 use lists::{Lists, Membership};
 pub use metrics::RevocationMetrics;
-pub use options::Options;
+pub use options::{Options, private_roots};
 pub use renewal_info::RenewalInfo;
 use results::{Leaf, Results};
 
@@ -61,7 +61,7 @@ pub async fn run(
     batches: mpsc::Sender<Batch>,
 ) {
     let results = Rc::new(Results::default());
-    let mut watcher = Watcher::new(Context { environment, options, results: results.clone() });
+    let mut watcher = Watcher::new(Context::new(environment, options, results.clone()));
     let receive = async {
         while let Some(update) = updates.recv().await {
             watcher.update(update).await;
@@ -168,7 +168,7 @@ impl Watcher {
     /// Restarts all checks. Their results stay until there are new ones, and so do the pauses of CAs.
     async fn reconfigure(&mut self, options: Options) {
         let (environment, results) = (self.context.environment.clone(), self.context.results.clone());
-        let before = std::mem::replace(self, Self::new(Context { environment, options, results }));
+        let before = std::mem::replace(self, Self::new(Context::new(environment, options, results)));
         self.directories.continue_outages(&before.directories);
         let all: Vec<_> =
             before.certificates.into_values().map(|it| (it.certificate, it.ocsp_fails)).collect();

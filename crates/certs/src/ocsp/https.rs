@@ -1,8 +1,8 @@
 //! TLS connections to OCSP responders and other servers of a CA with an https URL.
 //!
 //! OCSP responses are signed themselves; TLS only hides which certificate is requested. Therefore the responder's
-//! certificate may be issued by a public root or by the same CA that issued the checked certificate, as is common in
-//! private PKIs.
+//! certificate may be issued by a public root, by a root of the operator, or by the same CA that issued the checked
+//! certificate, as is common in private PKIs.
 
 use std::io;
 use std::sync::{Arc, LazyLock};

@@ -80,16 +80,23 @@ pub trait Fetch: Send + Sync + 'static {
 #[derive(Clone)]
 pub struct HttpFetch {
     connector: Connector,
+    roots: Arc<[CertificateDer<'static>]>,
 }
 
 impl HttpFetch {
     /// Uses the resolver and the proxy variables of the system.
     pub fn new() -> Self {
-        Self { connector: Connector::system().clone() }
+        Self { connector: Connector::system().clone(), roots: Arc::default() }
     }
 
     pub fn with_resolver(resolve: Resolve) -> Self {
-        Self { connector: Connector::with_resolver(resolve) }
+        Self { connector: Connector::with_resolver(resolve), roots: Arc::default() }
+    }
+
+    /// Trusts `roots` for HTTPS responders, in addition to the public roots and the issuer.
+    #[must_use]
+    pub fn trusting(self, roots: Vec<CertificateDer<'static>>) -> Self {
+        Self { roots: roots.into(), ..self }
     }
 
     async fn attempt(&self, order: &Order) -> Result<Bytes, FetchError> {
@@ -101,10 +108,9 @@ impl HttpFetch {
         if !target.https {
             return Ok(exchange(connection.stream, request, MAX_RESPONSE).await?);
         }
-        let host = target.host();
-        let stream = https::connect(connection.stream, &host, std::slice::from_ref(&order.issuer))
-            .await
-            .map_err(FetchError::Tls)?;
+        let anchors = [&self.roots, std::slice::from_ref(&order.issuer)].concat();
+        let stream =
+            https::connect(connection.stream, &target.host(), &anchors).await.map_err(FetchError::Tls)?;
         Ok(exchange(stream, request, MAX_RESPONSE).await?)
     }
 }

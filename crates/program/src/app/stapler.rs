@@ -1,19 +1,22 @@
 //! Interface to the OCSP source: sends it settings and certificates, and collects its events in batches.
 //!
-//! No function waits for a responder. Only [`Stapler::restore`] reads the disk, before the gateway serves.
+//! No function waits for a responder. Only [`Stapler::start`] and [`Stapler::restore`] read the disk, before the
+//! gateway serves.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use portcullis_base::clock;
 use portcullis_certs::map::Certificate;
 use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 use portcullis_certs::stapler::{
-    Cache, Environment, OcspMetrics, OcspSettings, StapleEvent, StapleRequest, Update, run,
+    Cache, Environment, HttpFetch, OcspMetrics, OcspSettings, StapleEvent, StapleRequest, Update, run,
 };
 use portcullis_compile::staples::Demand;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
+use portcullis_sources::revocation::private_roots;
 use portcullis_store::Event;
 use tokio::sync::mpsc;
 
@@ -23,6 +26,8 @@ const EVENTS: usize = 1024;
 /// Keeps OCSP staples for all served certificates.
 pub struct Stapler {
     settings: OcspSettings,
+    /// `acme-roots`.
+    roots: Option<PathBuf>,
     cache: Option<Cache>,
     /// Revoked and unknown certificates of the previous generation.
     inherited: HashMap<[u8; 32], Withdrawal>,
@@ -38,6 +43,7 @@ impl Stapler {
         let (updates, inbox) = mpsc::unbounded_channel();
         Self {
             settings: ocsp_settings(settings),
+            roots: settings.acme_roots.clone(),
             cache: settings.state_dir.as_ref().map(|dir| Cache::new(dir.join("ocsp"))),
             inherited: HashMap::new(),
             metrics: OcspMetrics::default(),
@@ -61,7 +67,8 @@ impl Stapler {
     pub fn start(&mut self, batches: mpsc::Sender<Batch>) {
         let Some(inbox) = self.inbox.take() else { return };
         let (outbox, events) = mpsc::channel(EVENTS);
-        let environment = Environment::system(self.metrics.clone());
+        let fetch = Arc::new(HttpFetch::new().trusting(private_roots(self.roots.as_deref())));
+        let environment = Environment { fetch, ..Environment::system(self.metrics.clone()) };
         let (cache, settings) = (self.cache.clone(), self.settings.clone());
         tokio::task::spawn_local(run(environment, cache, settings, inbox, outbox));
         tokio::task::spawn_local(collect_batches(events, batches));

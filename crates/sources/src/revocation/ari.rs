@@ -13,12 +13,10 @@ use http::{Response, StatusCode};
 use portcullis_base::fair_queue::FairSlots;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_base::names::responder::ResponderUrl;
-use portcullis_base::{pem, text};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::Certificate;
 use portcullis_certs::ocsp::schedule::retry_delay;
 use portcullis_certs::revocation::certificate::RevocationFacts;
-use rustls_pki_types::CertificateDer;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -54,23 +52,15 @@ pub struct Directories {
 
 impl Directories {
     pub fn new(context: Rc<Context>) -> Self {
-        let options = &context.options;
-        let file = options.roots.as_deref().filter(|_| !options.directories.is_empty());
-        let roots = file.map(|file| anyhow::Ok(pem::certificates(&text::read(file)?)?)).transpose();
-        let roots =
-            roots.inspect_err(|error| tracing::warn!(%error, "cannot read acme-roots for ari-directories"));
-        let roots = roots.ok().flatten().unwrap_or_default();
         let mut configured: Vec<(String, Rc<Directory>)> = Vec::new();
-        for (name, url) in &options.directories {
+        for (name, url) in &context.options.directories {
             let shared = configured.iter().map(|(_, it)| it).find(|it| it.url == *url).cloned();
-            configured.push((
-                name.clone(),
-                shared.unwrap_or_else(|| Directory::new(&context, url.clone(), Some(&roots))),
-            ));
+            configured
+                .push((name.clone(), shared.unwrap_or_else(|| Directory::new(&context, url.clone(), true))));
         }
         configured.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
         let public =
-            |(name, url)| Some((name, Directory::new(&context, ResponderUrl::parse(url).ok()?, None)));
+            |(name, url)| Some((name, Directory::new(&context, ResponderUrl::parse(url).ok()?, false)));
         let public = PUBLIC_CAS.into_iter().filter_map(public).collect();
         Self { context, configured, public }
     }
@@ -166,9 +156,8 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
 struct Directory {
     context: Rc<Context>,
     url: ResponderUrl,
-    /// It comes from the settings: its address is not checked.
+    /// It comes from the settings: its address is not checked, and `acme-roots` applies.
     is_configured: bool,
-    roots: Vec<CertificateDer<'static>>,
     slots: FairSlots<Arc<str>>,
     /// A namespace waits here after a refusal, where it holds up no other.
     turns: FairSlots<Arc<str>>,
@@ -193,13 +182,11 @@ struct Failure {
 }
 
 impl Directory {
-    /// Only directories from the settings have `roots`.
-    fn new(context: &Rc<Context>, url: ResponderUrl, roots: Option<&[CertificateDer<'static>]>) -> Rc<Self> {
+    fn new(context: &Rc<Context>, url: ResponderUrl, is_configured: bool) -> Rc<Self> {
         Rc::new(Self {
             context: context.clone(),
             url,
-            is_configured: roots.is_some(),
-            roots: roots.unwrap_or_default().to_vec(),
+            is_configured,
             slots: FairSlots::new(REQUESTS, REQUESTS, MAX_WAITERS),
             turns: FairSlots::new(usize::MAX, REQUESTS, MAX_WAITERS),
             endpoint: Mutex::default(),
@@ -259,7 +246,7 @@ impl Directory {
             trusted: self.is_configured && url.origin() == self.url.origin(),
             url,
             header: None,
-            roots: self.roots.clone(),
+            roots: if self.is_configured { self.context.roots.clone() } else { Vec::new() },
             max_body: MAX_BODY,
             settings: self.context.options.ocsp.clone(),
             received: Arc::default(),

@@ -8,11 +8,12 @@ use portcullis_base::clock;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::Certificate;
 use portcullis_certs::revocation::certificate::is_publicly_trusted;
+use rustls_pki_types::CertificateDer;
 use tokio::task::{JoinHandle, spawn_local};
 
 use super::http::{self, Get, Outcome};
 use super::metrics::RevocationMetrics;
-use super::options::Options;
+use super::options::{Options, private_roots};
 use super::results::Results;
 
 /// Waiters in a queue. Each certificate has at most one in each; beyond the limit, they try again later.
@@ -21,6 +22,8 @@ pub const MAX_WAITERS: usize = 200_000;
 pub struct Context {
     pub environment: Environment,
     pub options: Options,
+    /// The content of `options.roots`.
+    pub roots: Vec<CertificateDer<'static>>,
     pub results: Rc<Results>,
 }
 
@@ -42,6 +45,10 @@ impl Environment {
 }
 
 impl Context {
+    pub fn new(environment: Environment, options: Options, results: Rc<Results>) -> Self {
+        Self { environment, roots: private_roots(options.roots.as_deref()), options, results }
+    }
+
     pub fn now(&self) -> i64 {
         (self.environment.clock)()
     }

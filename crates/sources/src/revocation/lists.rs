@@ -208,7 +208,7 @@ impl Downloader {
             url: self.url.clone(),
             trusted: self.trusted,
             header,
-            roots: vec![self.list.scope.issuer.clone()],
+            roots: self.context.roots.iter().chain([&self.list.scope.issuer]).cloned().collect(),
             max_body: MAX_LIST,
             settings: self.context.options.ocsp.clone(),
             received: meter.received.clone(),

@@ -1,12 +1,14 @@
 //! The settings of the checks. All can change at runtime.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::{pem, text};
 use portcullis_certs::stapler::OcspSettings;
 use portcullis_settings::Settings;
+use rustls_pki_types::CertificateDer;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -14,7 +16,7 @@ pub struct Options {
     pub(super) ari: bool,
     /// By a part of the issuer's name.
     pub(super) directories: BTreeMap<String, ResponderUrl>,
-    /// Further roots for the connections to `directories`.
+    /// Further roots for the connections to `directories` and for the downloads of CRLs.
     pub(super) roots: Option<PathBuf>,
     /// Address rules, overrides, proxy and timeout.
     pub(super) ocsp: Arc<OcspSettings>,
@@ -30,4 +32,15 @@ impl Options {
             ocsp: Arc::new(ocsp),
         }
     }
+}
+
+/// The certificates in the file `acme-roots`. If it is unusable, the checks continue without them.
+pub fn private_roots(file: Option<&Path>) -> Vec<CertificateDer<'static>> {
+    let Some(file) = file else { return Vec::new() };
+    let read = || anyhow::Ok(pem::certificates(&text::read(file)?)?);
+    read().unwrap_or_else(|error| {
+        let file = file.display();
+        tracing::warn!(%file, %error, "cannot read acme-roots for OCSP, CRLs and ARI: correct the file and restart");
+        Vec::new()
+    })
 }
