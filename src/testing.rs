@@ -11,6 +11,7 @@ pub mod pebble;
 pub mod process;
 pub mod recording;
 pub mod tcp;
+pub mod vault;
 
 pub use portcullis_certs::testing::certificates;
 pub use portcullis_net::testing::{TEST_TIMEOUT, eventually, eventually_async, ports, unreachable};

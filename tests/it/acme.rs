@@ -3,6 +3,7 @@
 mod names;
 mod other_cas;
 mod scripted_ca;
+mod vault;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -19,7 +19,7 @@ use crate::manifests::Ingress;
 use crate::proxy_command::curl;
 use crate::required;
 
-fn knot(records: &str) -> Knot {
+pub fn knot(records: &str) -> Knot {
     Knot::start(&required::program("knotd", "knot"), records)
 }
 

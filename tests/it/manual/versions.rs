@@ -5,12 +5,13 @@ use std::fs;
 use super::markdown::Page;
 
 /// The row, the file with its version, and the text before that version.
-const PINS: [(&str, &str, &str); 13] = [
+const PINS: [(&str, &str, &str); 14] = [
     ("Kubernetes", "e2e/tools/controlplane/go.mod", "k8s.io/kubernetes v"),
     ("Gateway API", "e2e/gatewayapi/go.mod", "=> sigs.k8s.io/gateway-api v"),
     ("Helm", "e2e/tools/helm/go.mod", "helm.sh/helm/v4 v"),
     ("Helm", ".ci/run", "kubernetes-helm="),
     ("Pebble", "e2e/tools/pebble/go.mod", "letsencrypt/pebble/v2 v"),
+    ("Vault", "e2e/tools/vault/build.sh", "vault="),
     ("oauth2-proxy", "e2e/tools/oauth2-proxy/build.sh", "version=v"),
     ("oauth2-proxy", ".ci/run", "oauth2-proxy="),
     ("oidc-provider", "tests/page/package.json", "\"oidc-provider\": \""),

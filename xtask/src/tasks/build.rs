@@ -2,7 +2,7 @@
 
 use crate::menu::Menu;
 use crate::plan::Plan;
-use crate::requirements::{CONTROL_PLANE, H2SPEC, HELM, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON};
+use crate::requirements::{CONTROL_PLANE, H2SPEC, HELM, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON, VAULT};
 
 pub fn menu() -> Menu {
     let tool = |tool| Plan::default().tools(&[tool]);
@@ -27,4 +27,5 @@ pub fn menu() -> Menu {
         .choice("nginx", "nginx from Debian testing", tool(NGINX))
         .choice("oauth2-proxy", "oauth2-proxy", tool(OAUTH2_PROXY))
         .choice("pebble", "the ACME test server", tool(PEBBLE))
+        .choice("vault", "Vault, as a second ACME CA", tool(VAULT))
 }

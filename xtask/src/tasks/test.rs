@@ -7,7 +7,7 @@ use crate::menu::{Menu, Usage};
 use crate::plan::Plan;
 use crate::requirements::{
     CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, GIT, GO, H2SPEC, HELM, IP, JAVA, KNOT, NGINX, NODE, NPM,
-    OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT,
+    OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT, VAULT,
 };
 
 pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
@@ -48,7 +48,7 @@ fn suites() -> [Suite; 6] {
             "it",
             "the program with folders of manifests",
             Plan::requiring(&[OPENSSL, CURL, GIT, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, ROOT])
-                .tools(&[PEBBLE, OAUTH2_PROXY, H2SPEC])
+                .tools(&[PEBBLE, VAULT, OAUTH2_PROXY, H2SPEC])
                 .then(cargo_test("--test it")),
         ),
         (

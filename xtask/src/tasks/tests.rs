@@ -1,7 +1,7 @@
 use std::fs;
 
 use super::*;
-use crate::requirements::{GO, ROOT, System};
+use crate::requirements::{GO, MICROMAMBA, ROOT, System};
 use crate::root;
 
 fn parse(line: &str) -> Result<Plan, Usage> {
@@ -77,7 +77,7 @@ fn a_crate_is_tested_with_the_features_of_the_workspace() {
 #[test]
 fn a_filter_requires_only_what_builds_the_tools() {
     assert!(parse("test it --nocapture").unwrap().required().contains(&ROOT));
-    assert_eq!(parse("test it acme").unwrap().required(), [GO]);
+    assert_eq!(parse("test it acme").unwrap().required(), [GO, MICROMAMBA]);
 }
 
 #[test]
