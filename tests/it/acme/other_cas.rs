@@ -37,6 +37,11 @@ fn with_a_bad_first_order(fields: Value, path: &'static str, status: u16, body: 
 fn an_order_that_cannot_be_continued_is_replaced_at_the_next_attempt() {
     let identifier = json!({ "type": "dns", "value": "a.example" });
     let expired = json!({ "identifier": identifier, "status": "expired", "challenges": null }).to_string();
+    let error =
+        json!({ "type": "urn:ietf:params:acme:error:unauthorized", "detail": "got: account deactivated" });
+    let challenge = json!({ "type": "http-01", "url": "a", "status": "invalid", "error": error });
+    let failed =
+        json!({ "identifier": identifier, "status": "invalid", "challenges": [challenge] }).to_string();
     let cases = [
         (json!({}), "/order", 200, r#"{"status": "invalid", "authorizations": null}"#),
         (json!({}), "/order", 200, r#"{"status": "expired"}"#),
@@ -45,6 +50,7 @@ fn an_order_that_cannot_be_continued_is_replaced_at_the_next_attempt() {
         (json!({}), "/order", 400, r#"{"detail": "no such order", "subproblems": null}"#),
         (json!({}), "/authorization", 200, "{}"),
         (json!({}), "/authorization", 200, &expired),
+        (json!({}), "/authorization", 200, &failed),
         (json!({ "authorizations": null }), "", 0, ""),
         (json!({ "authorizations": ["not a URL"] }), "", 0, ""),
         (json!({ "status": "ready", "finalize": null }), "", 0, ""),
@@ -56,7 +62,8 @@ fn an_order_that_cannot_be_continued_is_replaced_at_the_next_attempt() {
     for (gateway, ca, case) in running {
         eprintln!("{case}");
         ca.wait_until_served(&gateway, "a.example", 0);
-        assert_eq!(ca.state.lock().unwrap().replaces.len(), 2);
+        let state = ca.state.lock().unwrap();
+        assert_eq!((state.replaces.len(), state.registrations), (2, 1));
     }
 }
 

@@ -289,7 +289,8 @@ impl Attempt<'_> {
         }
         session.wait_while(&mut order, OrderStatus::Processing).await.map_err(doubt)?;
         if order.state().status == OrderStatus::Invalid {
-            let cause = if is_validated { Cause::Refused } else { Cause::Validation };
+            let (cause, authorization) =
+                if is_validated { (Cause::Refused, None) } else { (Cause::Validation, authorization) };
             return Err(session.reason(&mut order, authorization.as_deref(), cause).await);
         }
         // The certificate exists, so its download is worth more attempts.

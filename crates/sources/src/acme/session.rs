@@ -49,6 +49,10 @@ impl From<Setback> for Refusal {
 impl Refusal {
     /// A deactivation is final (RFC 8555, section 7.3.6), and has no error type of its own.
     pub fn ends_account(&self) -> bool {
+        // The error of a validation can quote any text that the host has served.
+        if self.setback.cause == Cause::Validation {
+            return false;
+        }
         let message = self.setback.message.to_lowercase();
         self.kind == "accountDoesNotExist"
             || self.kind == "unauthorized" && message.contains("account") && message.contains("deactivated")
