@@ -44,6 +44,7 @@ mod gateway;
 mod gateway_api;
 mod golden;
 mod h2spec;
+mod handshake_failures;
 mod header_case;
 mod header_rules;
 mod http1;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::Algorithm;
 use portcullis_certs::map::{Binding, Certificate, HostCertificates, Stapling};
@@ -68,7 +69,7 @@ impl Gateway {
         observe(&gateway.workers[0].unrouted, &Method::GET, 404);
         gateway.workers[1].connections.enter();
         gateway.workers[1].accepted.add_one();
-        gateway.workers[0].handshakes_failed.count("not_tls");
+        gateway.workers[0].handshakes_failed.count(HandshakeCause::NotTls, None);
         gateway.view.started = 1_700_000_000;
         gateway.view.diagnostics =
             [(Severity::Error, "SecretNotFound"), (Severity::Warning, "UnknownAnnotation")]

@@ -50,6 +50,7 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
     let mut out = Exposition::new(&constant, send);
     traffic::requests(&mut out, &snapshot, &state.workers);
     traffic::workers(&mut out, &state.workers);
+    traffic::handshake_failures(&mut out, &state.monitor.handshake_failures(&snapshot, now));
     if let Some(logs) = &state.access_logs {
         out.family(&family::ACCESS_LOG_DROPPED).add(&[], logs.dropped());
     }

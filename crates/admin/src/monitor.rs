@@ -14,33 +14,41 @@ pub mod checks;
 pub mod configuration;
 mod differences;
 pub mod errors;
+mod failure_series;
 pub mod history;
 pub mod hosts;
 pub mod inventory;
 pub mod problem;
 pub mod publishing;
 pub mod reasons;
+pub mod rejections;
 pub mod relays;
 mod repairs;
+pub mod rotations;
 pub mod series;
 pub mod survey;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 use std::{io, mem};
 
 use portcullis_base::clock::now;
+use portcullis_snapshot::Snapshot;
+use portcullis_telemetry::handshake_failures::FailureKey;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use serde::{Deserialize, Serialize};
 
 use self::affected::Affected;
 use self::changes::{Change, ChangeLog};
 use self::configuration::Configuration;
+use self::failure_series::FailureSeries;
 use self::history::History;
 use self::publishing::Publishing;
+use self::rotations::Rotations;
 use self::series::STEP;
 use self::survey::{Onsets, Survey};
 
@@ -55,6 +63,8 @@ pub struct Monitor {
     /// Locked during a survey.
     observed: Mutex<Observed>,
     saved: Mutex<SavedMonitor>,
+    /// Not part of `observed`, so that a scrape does not wait for a survey.
+    failures: Mutex<FailureSeries>,
     pub publishing: Publishing,
     thread: OnceLock<Thread>,
 }
@@ -76,6 +86,7 @@ pub struct Observed {
 pub struct SavedMonitor {
     changes: ChangeLog,
     onsets: Arc<Onsets>,
+    rotations: Arc<Rotations>,
 }
 
 impl Monitor {
@@ -88,6 +99,7 @@ impl Monitor {
             input: Mutex::new(Input { configuration, affected: Affected::All }),
             observed: Mutex::new(observed),
             saved: Mutex::default(),
+            failures: Mutex::default(),
             publishing: Publishing::default(),
             thread: OnceLock::new(),
         })
@@ -144,12 +156,15 @@ impl Monitor {
             wanted = survey.unsteady(history, now);
         }
         let onsets = lock(&self.saved).onsets.clone();
+        let mut rotations = lock(&self.saved).rotations.clone();
         let before = survey.take(&wanted);
-        let after = before.next(configuration, &wanted, history, &onsets, now);
+        let after = before.next(configuration, &wanted, history, &onsets, &rotations, now);
         // Until then there are no hosts, which must not erase the onsets of the previous generation.
         let is_served = after.configuration.is_served;
         if is_served {
             self.record(differences::between(&before, &after));
+            after.update_rotations(&before, history, &mut rotations);
+            lock(&self.saved).rotations = rotations;
         }
         let keeps_onsets = wanted != Affected::All && !before.has_problems() && !after.has_problems();
         survey.merge(after, &wanted);
@@ -165,6 +180,11 @@ impl Monitor {
     pub fn sample(&self, now: i64) {
         let Observed { survey, history } = &mut *self.observe(now);
         history.sample(survey.verdicts.iter().map(|verdict| &verdict.host), &self.workers, now);
+    }
+
+    /// The series of `portcullis_tls_handshake_failures_total`.
+    pub fn handshake_failures(&self, snapshot: &Snapshot, now: i64) -> BTreeMap<FailureKey, u64> {
+        lock(&self.failures).collect(&self.workers, snapshot, now)
     }
 
     pub fn record(&self, changes: impl IntoIterator<Item = Change>) {

@@ -10,6 +10,7 @@ pub mod fair_queue;
 pub mod fields;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
+pub mod handshake_cause;
 pub mod http_exchange;
 pub mod message;
 pub mod names;

@@ -7,8 +7,10 @@ use std::sync::{Mutex, PoisonError};
 use ahash::HashMap;
 use http::StatusCode;
 use ipnet::IpNet;
+use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use serde::{Deserialize, Serialize};
 
 use super::reasons::Cause;
 
@@ -55,11 +57,22 @@ pub struct HandshakeCounts {
     pub failed: u32,
 }
 
+/// Identifies a certificate with its chain.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct CertificateId(u64);
+
+impl CertificateId {
+    pub fn of(digest: &[u8; 32]) -> Self {
+        Self(digest.first_chunk().copied().map_or(0, u64::from_le_bytes))
+    }
+}
+
 /// Keys are configured hosts, never names that clients sent.
 #[derive(Debug, Default)]
 pub struct HostEvents {
     pub errors: HashMap<(HostPattern, HostError), u64>,
-    pub handshakes: HashMap<HostPattern, HandshakeCounts>,
+    /// With a certificate, the handshakes in which the client accepted or rejected it.
+    pub handshakes: HashMap<(HostPattern, Option<CertificateId>), HandshakeCounts>,
 }
 
 impl HandshakeCounts {
@@ -80,12 +93,20 @@ impl HostEvents {
         }
     }
 
-    pub fn add_handshake(&mut self, host: HostPattern, is_completed: bool) {
-        if !is_completed {
-            self.add_errors(host.clone(), HostError::new(Cause::Handshake, None), 1);
+    /// `certificate` is `None` if the gateway presented none, as in a resumed session.
+    pub fn add_handshake(
+        &mut self,
+        host: HostPattern,
+        certificate: Option<CertificateId>,
+        failure: Option<HandshakeCause>,
+    ) {
+        if let Some(cause) = failure {
+            self.add_errors(host.clone(), HostError::new(Cause::Handshake(cause), None), 1);
         }
-        let handshake = HandshakeCounts { completed: is_completed.into(), failed: (!is_completed).into() };
-        self.handshakes.entry(host).or_default().add(handshake);
+        let judged = certificate.filter(|_| failure.is_none_or(HandshakeCause::is_certificate_alert));
+        let handshake =
+            HandshakeCounts { completed: failure.is_none().into(), failed: failure.is_some().into() };
+        self.handshakes.entry((host, judged)).or_default().add(handshake);
     }
 }
 
@@ -103,8 +124,8 @@ impl SharedHostEvents {
         for ((host, error), count) in local.errors.drain() {
             shared.add_errors(host, error, count);
         }
-        for (host, handshakes) in local.handshakes.drain() {
-            shared.handshakes.entry(host).or_default().add(handshakes);
+        for (key, handshakes) in local.handshakes.drain() {
+            shared.handshakes.entry(key).or_default().add(handshakes);
         }
     }
 
@@ -142,7 +163,8 @@ mod tests {
         assert_eq!(events.errors.values().sum::<u64>(), 10_000);
         assert_eq!(events.errors.len(), MAX_ERRORS / 2 + 1);
         for host in 0..10_000 {
-            events.add_handshake(HostPattern::parse(&format!("{host}.example")).unwrap(), false);
+            let host = HostPattern::parse(&format!("{host}.example")).unwrap();
+            events.add_handshake(host, None, Some(HandshakeCause::Other));
         }
         assert_eq!(events.errors.len(), MAX_ERRORS);
     }

@@ -6,6 +6,7 @@ pub mod access_log;
 pub mod fuzz;
 pub mod gauge;
 pub mod generations;
+pub mod handshake_failures;
 pub mod histogram;
 pub mod host_events;
 pub mod logging;

@@ -1,6 +1,7 @@
 //! Reasons for which the gateway responds to a request itself, or a request fails.
 
 use http::StatusCode;
+use portcullis_base::handshake_cause::HandshakeCause;
 
 /// Declares [`Reason`] from rows of the form `Variant: "name", STATUS, "description", "repair";`.
 macro_rules! reasons {
@@ -177,7 +178,7 @@ pub enum Cause {
     Exchange(&'static str),
     /// The backend itself responded with 5xx.
     Backend,
-    Handshake,
+    Handshake(HandshakeCause),
 }
 
 impl Cause {
@@ -187,7 +188,7 @@ impl Cause {
             Self::Refusal(reason) => reason.name(),
             Self::Exchange(name) => name,
             Self::Backend => "backend_error",
-            Self::Handshake => "handshake_failed",
+            Self::Handshake(_) => "handshake_failed",
         }
     }
 }

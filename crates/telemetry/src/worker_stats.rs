@@ -4,6 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 pub use super::gauge::Gauge;
+use super::handshake_failures::HandshakeFailures;
 use super::host_events::SharedHostEvents;
 use super::overload::OverloadStats;
 use super::policy_stats::PolicyStats;
@@ -121,26 +122,4 @@ pub struct Http2Closed {
     pub resets: Counter,
     pub header_timeout: Counter,
     pub protocol_error: Counter,
-}
-
-/// Failed handshakes by reason.
-#[derive(Debug, Default)]
-pub struct HandshakeFailures([Counter; Self::REASONS.len()]);
-
-impl HandshakeFailures {
-    /// An unknown reason counts as the last one.
-    pub const REASONS: [&'static str; 7] =
-        ["closed", "not_tls", "timeout", "unrecognized_name", "no_trust", "crowded_out", "failed"];
-
-    pub fn count(&self, reason: &str) {
-        let index =
-            Self::REASONS.iter().position(|known| *known == reason).unwrap_or(Self::REASONS.len() - 1);
-        if let Some(counter) = self.0.get(index) {
-            counter.add_one();
-        }
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        Self::REASONS.into_iter().zip(self.0.iter().map(Counter::get))
-    }
 }

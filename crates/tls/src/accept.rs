@@ -10,6 +10,7 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::{HostName, canonical_host};
 use portcullis_certs::keys::ClientKeys;
 use rustls::server::{Acceptor, ClientHello};
@@ -20,8 +21,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
 use super::acme::{self, ChallengeTls};
+use super::causes;
 use super::client_auth::{ClientCertificate, with_verification};
-use super::hello::{Incoming, Plaintext};
+use super::hello::{Incoming, Plaintext, Unsupported};
 use super::mesh::MeshClient;
 use super::policy::TlsPolicy;
 use super::stream::TlsStream;
@@ -94,6 +96,10 @@ impl Hello<'_> {
         self.0.server_name().and_then(|name| canonical_host(name).ok())
     }
 
+    pub(super) fn host_name(&self) -> Option<HostName> {
+        HostName::new(&self.server_name()?).ok()
+    }
+
     /// Whether the only offered protocol is that of TLS-ALPN-01 (RFC 8737, section 3).
     pub fn is_acme_validation(&self) -> bool {
         self.0.alpn().is_some_and(|offered| offered.eq([acme::PROTOCOL]))
@@ -140,21 +146,35 @@ pub enum HandshakeError {
     NoRoute,
     #[error("no root certificates to verify mesh clients")]
     NoTrust,
-    #[error("{0}")]
-    Failed(io::Error),
+    /// With the requested server name, which the caller of [`accept`] has not seen.
+    #[error("the client supports neither TLS 1.2 nor TLS 1.3")]
+    ObsoleteVersion(Option<HostName>),
+    #[error("not complete within tls-handshake-timeout")]
+    Timeout,
+    #[error("closed to make room for a new connection")]
+    CrowdedOut,
+    #[error("{1}")]
+    Failed(HandshakeCause, io::Error),
 }
 
 impl HandshakeError {
-    /// Value of the `reason` label in metrics.
-    pub fn reason(&self) -> &'static str {
+    pub fn cause(&self) -> HandshakeCause {
         match self {
-            Self::Closed(_) => "closed",
-            Self::NotTls | Self::Plaintext(_) => "not_tls",
-            Self::UnrecognizedName => "unrecognized_name",
-            Self::NoRoute => "no_route",
-            Self::NoTrust => "no_trust",
-            Self::Failed(_) => "failed",
+            Self::Closed(_) => HandshakeCause::Closed,
+            Self::NotTls | Self::Plaintext(_) => HandshakeCause::NotTls,
+            Self::UnrecognizedName => HandshakeCause::UnrecognizedName,
+            Self::NoRoute => HandshakeCause::NoRoute,
+            Self::NoTrust => HandshakeCause::NoTrust,
+            Self::ObsoleteVersion(_) => HandshakeCause::ProtocolVersion,
+            Self::Timeout => HandshakeCause::Timeout,
+            Self::CrowdedOut => HandshakeCause::CrowdedOut,
+            Self::Failed(cause, _) => *cause,
         }
+    }
+
+    /// `error` is one of rustls or of the socket.
+    pub(super) fn failed(error: io::Error) -> Self {
+        Self::Failed(causes::tls_error(&error).map_or(HandshakeCause::Aborted, causes::of_error), error)
     }
 }
 
@@ -166,9 +186,12 @@ pub async fn accept<P>(
     let start = {
         let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), incoming);
         let hello = (&mut acceptor).await;
-        hello.map_err(|error| match acceptor.take_io().and_then(Incoming::into_plaintext) {
-            Some(plaintext) => HandshakeError::Plaintext(Box::new(plaintext)),
-            None => hello_error(error),
+        hello.map_err(|error| match acceptor.take_io().and_then(Incoming::into_unsupported) {
+            Some(Unsupported::Plaintext(plaintext)) => HandshakeError::Plaintext(Box::new(plaintext)),
+            Some(Unsupported::ObsoleteTls(name)) if causes::tls_error(&error).is_some() => {
+                HandshakeError::ObsoleteVersion(name)
+            }
+            _ => hello_error(error),
         })?
     };
     let Incoming { stream, read, .. } = start.io;
@@ -195,6 +218,7 @@ pub async fn accept<P>(
             return Err(error);
         }
     };
+    let shares_cipher_suite = identity.policy.shares_cipher_suite(&start.client_hello());
     let config = identity.policy.for_certificate(certified);
     let mut stream = match start.accepted.into_connection(config) {
         Ok(session) => TlsStream::new(start.io, session),
@@ -203,14 +227,19 @@ pub async fn accept<P>(
             // Errors do not matter, because the connection closes anyway.
             let _ = alert.write_all(&mut record);
             let _ = start.io.write_all(&record).await;
-            return Err(HandshakeError::Failed(io::Error::new(io::ErrorKind::InvalidData, error)));
+            let cause = match causes::of_error(&error) {
+                // rustls checks groups first, and a client without ECDHE suites has no reason to offer any.
+                HandshakeCause::KeyExchangeGroup if !shares_cipher_suite => HandshakeCause::CipherSuite,
+                cause => cause,
+            };
+            return Err(HandshakeError::Failed(cause, io::Error::new(io::ErrorKind::InvalidData, error)));
         }
     };
     let (completed, verification) = match identity.policy.authorities() {
         Some(_) => with_verification(stream.handshake()).await,
         None => (stream.handshake().await, None),
     };
-    completed.map_err(HandshakeError::Failed)?;
+    completed.map_err(HandshakeError::failed)?;
     let session = &stream.session;
     let http2 = session.alpn_protocol() == Some(b"h2");
     identity.version = match session.protocol_version() {
@@ -244,9 +273,9 @@ async fn send_alert(stream: &mut TcpStream, alert: AlertDescription) {
 
 /// Classifies an error that occurred before the end of the ClientHello.
 pub(super) fn hello_error(error: io::Error) -> HandshakeError {
-    match error.get_ref().and_then(|e| e.downcast_ref::<rustls::Error>()) {
+    match causes::tls_error(&error) {
         Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => HandshakeError::NotTls,
-        Some(_) => HandshakeError::Failed(error),
+        Some(_) => HandshakeError::failed(error),
         None => HandshakeError::Closed(error),
     }
 }

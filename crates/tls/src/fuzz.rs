@@ -8,6 +8,7 @@ use crate::spiffe::SpiffeId;
 pub fn client_hello(bytes: &[u8]) {
     // In QUIC, the message has no record header.
     let _ = crate::quic::parse_hello(bytes.get(5..).unwrap_or_default());
+    let _ = crate::hello::server_name(bytes);
     let mut acceptor = Acceptor::default();
     let mut rest = bytes;
     while !rest.is_empty() && acceptor.read_tls(&mut rest).is_ok_and(|read| read > 0) {

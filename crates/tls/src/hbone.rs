@@ -38,7 +38,7 @@ impl HboneTls {
         stream: TcpStream,
     ) -> Result<(Box<TlsStream>, Option<Rc<MeshClient>>), HandshakeError> {
         let session = ServerConnection::new(self.config.clone()).map_err(io::Error::other);
-        let mut stream = TlsStream::new(stream, session.map_err(HandshakeError::Failed)?);
+        let mut stream = TlsStream::new(stream, session.map_err(HandshakeError::failed)?);
         stream.handshake().await.map_err(hello_error)?;
         let chain = stream.session.peer_certificates();
         let client = chain.and_then(|chain| client_of(&self.trust, chain)).map(Rc::new);

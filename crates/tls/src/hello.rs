@@ -1,12 +1,17 @@
-//! Connection wrapper that records the bytes of the ClientHello, for a possible TLS passthrough, and detects plain
-//! HTTP before rustls answers it with an alert.
+//! Connection wrapper that records the bytes of the ClientHello, for a possible TLS passthrough. It also detects two
+//! kinds of clients that rustls rejects without details: those of plain HTTP, and those older than TLS 1.2.
 
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use portcullis_base::names::HostName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+
+const RECORD_HEADER: usize = 5;
+/// Type of the extension `server_name`.
+const SERVER_NAME: [u8; 2] = [0, 0];
 
 pub struct Incoming {
     pub(super) stream: TcpStream,
@@ -19,6 +24,8 @@ pub struct Incoming {
 enum Content {
     Unknown,
     Tls,
+    /// A ClientHello of SSL 3.0, TLS 1.0 or TLS 1.1.
+    ObsoleteTls,
     Plaintext,
 }
 
@@ -29,16 +36,49 @@ pub struct Plaintext {
     pub received: Vec<u8>,
 }
 
+pub(super) enum Unsupported {
+    Plaintext(Plaintext),
+    ObsoleteTls(Option<HostName>),
+}
+
 impl Incoming {
     /// `is_kept`: record the bytes, so that a backend can do the handshake.
     pub fn new(stream: TcpStream, is_kept: bool) -> Self {
         Self { stream, read: is_kept.then(Vec::new), content: Content::Unknown }
     }
 
-    pub(super) fn into_plaintext(self) -> Option<Plaintext> {
-        let received = self.read.filter(|_| self.content == Content::Plaintext)?;
-        Some(Plaintext { stream: self.stream, received })
+    /// `None` for the clients that rustls has a precise error for.
+    pub(super) fn into_unsupported(self) -> Option<Unsupported> {
+        let received = self.read?;
+        match self.content {
+            Content::Plaintext => Some(Unsupported::Plaintext(Plaintext { stream: self.stream, received })),
+            Content::ObsoleteTls => Some(Unsupported::ObsoleteTls(server_name(&received))),
+            Content::Unknown | Content::Tls => None,
+        }
     }
+}
+
+/// The server name of a ClientHello that is in one record (RFC 6066, section 3).
+pub(super) fn server_name(record: &[u8]) -> Option<HostName> {
+    let mut extension = find_extension(record.get(RECORD_HEADER..)?, SERVER_NAME)?;
+    let mut first = take_vector(&mut extension, 2)?.strip_prefix(&[0])?;
+    HostName::new(str::from_utf8(take_vector(&mut first, 2)?).ok()?).ok()
+}
+
+pub(super) fn find_extension(hello: &[u8], wanted: [u8; 2]) -> Option<&[u8]> {
+    // Follows the message header, the version and the random (RFC 8446, section 4.1.2).
+    let mut rest = hello.get(38..)?;
+    let [_session, _suites, _compression, extensions] =
+        [1, 2, 1, 2].map(|width| take_vector(&mut rest, width));
+    let mut rest = extensions?;
+    std::iter::from_fn(|| Some((rest.split_off(..2)?, take_vector(&mut rest, 2)?)))
+        .find_map(|(kind, content)| (kind == wanted).then_some(content))
+}
+
+/// Takes a vector whose length has `width` bytes.
+fn take_vector<'a>(rest: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
+    let length = rest.split_off(..width)?.iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
+    rest.split_off(..length)
 }
 
 impl AsyncRead for Incoming {
@@ -58,6 +98,10 @@ impl AsyncRead for Incoming {
                 return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
             }
             self.content = Content::Tls;
+            // The headers of a handshake record and a ClientHello, and the highest version of the client.
+            if let [22, _, _, _, _, 1, _, _, _, 3, 0..3, ..] = received {
+                (self.content, self.read) = (Content::ObsoleteTls, Some(Vec::new()));
+            }
         }
         if let Some(read) = &mut self.read {
             read.extend_from_slice(received);

@@ -3,6 +3,7 @@
 
 pub mod accept;
 pub mod acme;
+mod causes;
 pub mod client;
 pub mod client_auth;
 mod client_element;

@@ -241,6 +241,11 @@ impl TlsPolicy {
         keys.and(of_suites).on_curves(hello.named_groups())
     }
 
+    pub(super) fn shares_cipher_suite(&self, hello: &ClientHello<'_>) -> bool {
+        let own = &self.base.crypto_provider().cipher_suites;
+        own.iter().any(|suite| hello.cipher_suites().contains(&suite.suite()))
+    }
+
     /// The configuration for a handshake with this certificate.
     pub(super) fn for_certificate(&self, certified: Arc<CertifiedKey>) -> Arc<ServerConfig> {
         let mut config = self.base.clone();

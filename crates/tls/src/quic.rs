@@ -2,12 +2,14 @@
 //! ClientHello is complete. quinn's own session needs its configuration before that.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::sync::Arc;
 use std::{io, mem};
 
+use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostName;
 use portcullis_certs::map::Certificate;
-use portcullis_net::quic::QuicConnection;
+use portcullis_net::quic::{Attempt, QuicConnection, TransportLimits};
 use quinn_proto::crypto::rustls::QuicServerConfig;
 use quinn_proto::crypto::{
     self, ExportKeyingMaterialError, HeaderKey, KeyPair, Keys, PacketKey, UnsupportedVersion,
@@ -22,8 +24,9 @@ use rustls_pki_types::CertificateDer;
 
 use super::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
 use super::client_auth::{ClientCertificate, Verification, continue_verification};
-use super::compression;
+use super::hello::find_extension;
 use super::policy::TlsPolicy;
+use super::{causes, compression};
 
 /// Maximum size of a ClientHello: one TLS record.
 const MAX_HELLO: usize = 16 * 1024;
@@ -46,20 +49,79 @@ pub struct Established {
     pub stapled: bool,
 }
 
-/// Completes the handshake of a connection whose endpoint uses [`QuicTls`].
-pub async fn accept(connection: &mut QuicConnection) -> Result<Box<Established>, HandshakeError> {
-    let established = connection.handshake().await?.and_then(|data| data.downcast().ok());
-    established.ok_or(HandshakeError::NotTls)
+/// What a session knows about its incomplete handshake.
+#[derive(Clone, Default)]
+struct Incomplete {
+    sni: Option<HostName>,
+    /// Set if the session itself ended the handshake.
+    cause: Option<HandshakeCause>,
 }
 
-impl From<ConnectionError> for HandshakeError {
-    fn from(error: ConnectionError) -> Self {
-        let unrecognized = TransportErrorCode::crypto(AlertDescription::UnrecognisedName.into());
-        match error {
-            ConnectionError::TransportError(error) if error.code == unrecognized => Self::UnrecognizedName,
-            // The reason may be text from the client.
-            error => Self::Failed(io::Error::other(error.to_string().escape_debug().to_string())),
+thread_local! {
+    /// The last session that failed. If its first packet fails, quinn drops a session and returns only the alert.
+    static LAST_FAILED: Cell<Option<Incomplete>> = const { Cell::new(None) };
+}
+
+/// The handshake of a connection whose endpoint uses [`QuicTls`]. It outlives its futures, so that the server name is
+/// also known after a timeout.
+#[derive(Default)]
+pub struct QuicHandshake {
+    connection: Option<QuicConnection>,
+    /// The server name of a first packet that failed.
+    sni: Option<HostName>,
+}
+
+impl QuicHandshake {
+    pub fn start(
+        &mut self,
+        attempt: Attempt,
+        limits: &TransportLimits,
+    ) -> Result<&QuicConnection, HandshakeError> {
+        LAST_FAILED.set(None);
+        match attempt.accept(limits) {
+            Ok(connection) => Ok(self.connection.insert(connection)),
+            Err(error) => {
+                let Incomplete { sni, cause } = LAST_FAILED.take().unwrap_or_default();
+                self.sni = sni;
+                Err(handshake_error(&error, cause))
+            }
         }
+    }
+
+    pub async fn finish(&mut self) -> Result<(QuicConnection, Box<Established>), HandshakeError> {
+        let data = self.connection.as_mut().ok_or(HandshakeError::NotTls)?.handshake().await;
+        let data =
+            data.map_err(|error| handshake_error(&error, self.incomplete().and_then(|it| it.cause)))?;
+        self.connection.take().zip(data.and_then(|data| data.downcast().ok())).ok_or(HandshakeError::NotTls)
+    }
+
+    /// The requested server name of a handshake that did not complete.
+    pub fn into_server_name(self) -> Option<HostName> {
+        self.incomplete().map_or(self.sni, |incomplete| incomplete.sni)
+    }
+
+    fn incomplete(&self) -> Option<Box<Incomplete>> {
+        self.connection.as_ref()?.handshake_data()?.downcast().ok()
+    }
+}
+
+/// `own` is the cause that the session found.
+fn handshake_error(error: &ConnectionError, own: Option<HandshakeCause>) -> HandshakeError {
+    let cause = own.unwrap_or_else(|| match error {
+        ConnectionError::ConnectionClosed(close) => match u64::from(close.error_code).to_be_bytes() {
+            // An alert is sent as 0x100 plus its number (RFC 9001, section 4.8).
+            [0, 0, 0, 0, 0, 0, 1, alert] => causes::of_alert(alert.into()),
+            _ => HandshakeCause::Aborted,
+        },
+        ConnectionError::ApplicationClosed(_) | ConnectionError::Reset | ConnectionError::TimedOut => {
+            HandshakeCause::Aborted
+        }
+        _ => HandshakeCause::Other,
+    });
+    match cause {
+        HandshakeCause::UnrecognizedName => HandshakeError::UnrecognizedName,
+        // The reason may be text from the client.
+        _ => HandshakeError::Failed(cause, io::Error::other(error.to_string().escape_debug().to_string())),
     }
 }
 
@@ -89,7 +151,14 @@ impl crypto::ServerConfig for QuicTls {
         let mut parameters = Vec::new();
         ours.write(&mut parameters);
         let phase = Phase::Hello { received: Vec::new(), parameters };
-        Box::new(Session { tls: self, phase, selected: None, verification: None, secrets: None })
+        Box::new(Session {
+            tls: self,
+            phase,
+            selected: None,
+            failure: None,
+            verification: None,
+            secrets: None,
+        })
     }
 }
 
@@ -97,6 +166,7 @@ struct Session {
     tls: Arc<QuicTls>,
     phase: Phase,
     selected: Option<Selected>,
+    failure: Option<Incomplete>,
     verification: Option<Verification>,
     /// For key updates.
     secrets: Option<Secrets>,
@@ -129,19 +199,33 @@ struct Selected {
 
 impl Session {
     fn start(&mut self, hello: &Accepted, parameters: Vec<u8>) -> Result<(), TransportError> {
+        let hello = Hello(hello.client_hello());
         let HandshakeParameters { identity, certified, stapled } =
-            (self.tls.decide)(&Hello(hello.client_hello()))
-                .map_err(|_| alert(AlertDescription::UnrecognisedName, "no HTTP/3 for this server name"))?;
+            (self.tls.decide)(&hello).map_err(|_| {
+                self.fail(HandshakeCause::UnrecognizedName, hello.host_name());
+                alert(AlertDescription::UnrecognisedName, "no HTTP/3 for this server name")
+            })?;
         let mut config = identity.policy.for_certificate(certified);
         let own = Arc::make_mut(&mut config);
         own.alpn_protocols = vec![b"h3".to_vec()];
         compression::enable(own);
-        let connection = ServerConnection::new(config, Version::V1, parameters)
-            .map_err(|error| alert(AlertDescription::ProtocolVersion, error))?;
+        let connection = ServerConnection::new(config, Version::V1, parameters).map_err(|error| {
+            self.fail(HandshakeCause::ProtocolVersion, hello.host_name());
+            alert(AlertDescription::ProtocolVersion, error)
+        })?;
         let ServedIdentity { sni, certificate, default, known, policy, listener, .. } = identity;
         self.selected = Some(Selected { sni, certificate, default, known, policy, listener, stapled });
         self.phase = Phase::Handshake(Box::new(connection));
         Ok(())
+    }
+
+    fn fail(&mut self, cause: HandshakeCause, sni: Option<HostName>) {
+        self.failure = Some(Incomplete { sni, cause: Some(cause) });
+        LAST_FAILED.set(self.failure.clone());
+    }
+
+    fn selected_name(&self) -> Option<HostName> {
+        self.selected.as_ref()?.sni.clone()
     }
 }
 
@@ -170,22 +254,6 @@ pub(crate) fn parse_hello(received: &[u8]) -> Result<Option<Accepted>, Transport
     }
 }
 
-fn find_extension(hello: &[u8], wanted: [u8; 2]) -> Option<&[u8]> {
-    // Follows the message header, the version and the random (RFC 8446, section 4.1.2).
-    let mut rest = hello.get(38..)?;
-    let [_session, _suites, _compression, extensions] =
-        [1, 2, 1, 2].map(|width| take_vector(&mut rest, width));
-    let mut rest = extensions?;
-    std::iter::from_fn(|| Some((rest.split_off(..2)?, take_vector(&mut rest, 2)?)))
-        .find_map(|(kind, content)| (kind == wanted).then_some(content))
-}
-
-/// Takes a vector whose length has `width` bytes.
-fn take_vector<'a>(rest: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
-    let length = rest.split_off(..width)?.iter().fold(0, |length, byte| length << 8 | usize::from(*byte));
-    rest.split_off(..length)
-}
-
 fn alert(description: AlertDescription, reason: impl ToString) -> TransportError {
     let code = TransportErrorCode::crypto(description.into());
     TransportError { code, frame: None, reason: reason.to_string() }
@@ -211,7 +279,11 @@ impl crypto::Session for Session {
             Phase::Handshake(tls) => {
                 match continue_verification(&mut self.verification, || tls.read_hs(bytes)) {
                     Ok(()) => Ok(false),
-                    Err(error) => Err(alert(tls.alert().unwrap_or(AlertDescription::DecodeError), error)),
+                    Err(error) => {
+                        let description = tls.alert().unwrap_or(AlertDescription::DecodeError);
+                        self.fail(causes::of_error(&error), self.selected_name());
+                        Err(alert(description, error))
+                    }
                 }
             }
             Phase::Done { .. } => {
@@ -243,7 +315,10 @@ impl crypto::Session for Session {
     }
 
     fn handshake_data(&self) -> Option<Box<dyn Any>> {
-        let Phase::Done { resumed, chain } = &self.phase else { return None };
+        let Phase::Done { resumed, chain } = &self.phase else {
+            let pending = || Incomplete { sni: self.selected_name(), cause: None };
+            return Some(Box::new(self.failure.clone().unwrap_or_else(pending)));
+        };
         let Selected { sni, certificate, default, known, policy, listener, stapled } =
             self.selected.clone()?;
         // A resumed session has no verification result; its first request verifies the certificates again.

@@ -233,7 +233,8 @@ async fn an_unfinished_handshake_times_out_and_amplifies_at_most_threefold() {
     let backend = Backend::echo();
     let gateway = start(&backend, &["tls-handshake-timeout: 4s"]);
     let client = Packets::hello(gateway.https);
-    let timeouts = "portcullis_tls_handshake_failures_total{reason=\"timeout\"}";
+    let timeouts =
+        r#"portcullis_tls_handshake_failures_total{reason="timeout",cause="timeout",host="a.example"}"#;
     eventually_async("the timeout", async || gateway.metric(timeouts) == 1.0).await;
     // The datagram that reaches the limit is sent completely.
     assert!((1..=3 * client.sent + 1200).contains(&client.queued_bytes()));

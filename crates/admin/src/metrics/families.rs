@@ -164,8 +164,8 @@ families! {
         "Requests in progress.";
     HANDSHAKES: Counter "portcullis_tls_handshakes_total" ["result"]
         "TLS handshakes by result: full, resumed or failed.";
-    HANDSHAKE_FAILURES: Counter "portcullis_tls_handshake_failures_total" ["reason"]
-        "Failed TLS handshakes by reason.";
+    HANDSHAKE_FAILURES: Counter "portcullis_tls_handshake_failures_total" ["reason", "cause", "host"]
+        "Failed TLS handshakes by reason, by the more precise cause, and by configured host.";
     SNI_NO_MATCH: Counter "portcullis_sni_no_match_total" []
         "TLS handshakes with a server name (SNI) that has no certificate; they got the default certificate.";
     DEFAULT_CERTIFICATE: Counter "portcullis_default_certificate_served_total" ["host_configured"]

@@ -7,12 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
+use portcullis_base::handshake_cause::HandshakeCause;
+use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::Endpoint;
 use portcullis_snapshot::paths::PathMatch;
 use portcullis_snapshot::policies::{PolicySet, STATIC_STRICT};
 use portcullis_snapshot::workloads::Workload;
+use portcullis_telemetry::handshake_failures::MAX_SERIES;
 use portcullis_telemetry::policy_stats::DryRunResult;
 use portcullis_telemetry::route_stats::Observation;
 use proptest::prelude::*;
@@ -237,7 +240,9 @@ fn clients_cannot_create_unlimited_series() {
             received: 0,
             sent: 0,
         });
-        worker.handshakes_failed.count(&format!("reason {number}"));
+        worker
+            .handshakes_failed
+            .count(HandshakeCause::ALL[number as usize % HandshakeCause::ALL.len()], None);
     }
     let samples = scrape(gateway);
     assert!(samples.len() < 300, "{} series", samples.len());
@@ -245,6 +250,74 @@ fn clients_cannot_create_unlimited_series() {
     assert_eq!(unknown.map(|sample| sample.value).sum::<f64>(), 200_000.0);
     let methods: HashSet<_> = samples.iter().filter_map(|sample| sample.labels.get("method")).collect();
     assert_eq!(methods, HashSet::from([&"OTHER".to_owned()]));
+}
+
+fn with_hosts(hosts: usize) -> AdminState {
+    let mut gateway = Gateway::new(Settings::default());
+    (0..hosts).for_each(|number| drop(gateway.route(&format!("h{number}.example"), "/", "a/web")));
+    gateway.state().0
+}
+
+/// The workers take turns.
+fn fail(state: &AdminState, hosts: std::ops::Range<usize>, cause: HandshakeCause) {
+    for (number, worker) in hosts.zip(state.workers.iter().cycle()) {
+        worker
+            .handshakes_failed
+            .count(cause, HostPattern::parse(&format!("h{number}.example")).ok().as_ref());
+    }
+}
+
+fn failures_by_host(state: &AdminState, now: i64) -> BTreeMap<String, f64> {
+    let mut hosts = BTreeMap::new();
+    for sample in parse(&render(state, now)) {
+        if sample.name == "portcullis_tls_handshake_failures_total" && sample.value > 0.0 {
+            *hosts.entry(sample.labels["host"].clone()).or_default() += sample.value;
+        }
+    }
+    hosts
+}
+
+#[test]
+fn failed_handshakes_of_hundreds_of_hosts_keep_their_host() {
+    let state = with_hosts(300);
+    HandshakeCause::ALL.iter().rev().take(6).for_each(|cause| fail(&state, 0..300, *cause));
+    assert_eq!(failures_by_host(&state, 0).into_values().collect::<Vec<_>>(), [6.0; 300]);
+}
+
+#[test]
+fn failed_handshakes_beyond_the_limit_are_folded_until_series_are_idle() {
+    let state = with_hosts(MAX_SERIES + 100);
+    fail(&state, 0..MAX_SERIES + 99, HandshakeCause::Alpn);
+    let first = failures_by_host(&state, 0);
+    assert_eq!((first.len(), first["_other"]), (MAX_SERIES + 1, 99.0));
+    fail(&state, 0..MAX_SERIES + 99, HandshakeCause::Alpn);
+    let doubled = first.into_iter().map(|(host, count)| (host, 2.0 * count)).collect();
+    assert_eq!(failures_by_host(&state, 60), doubled);
+
+    fail(&state, MAX_SERIES + 99..MAX_SERIES + 100, HandshakeCause::Alpn);
+    let expected = [("_other".into(), 198.0), (format!("h{}.example", MAX_SERIES + 99), 1.0)];
+    assert_eq!(failures_by_host(&state, 60 + 3600), expected.into());
+}
+
+#[test]
+fn failed_handshakes_of_deleted_hosts_have_no_series() {
+    let state = with_hosts(1);
+    fail(&state, 0..2, HandshakeCause::Alpn);
+    assert_eq!(failures_by_host(&state, 0), [("h0.example".into(), 1.0)].into());
+}
+
+#[test]
+fn failed_handshakes_keep_their_reasons() {
+    let expected = ["closed", "crowded_out", "failed", "no_trust", "not_tls", "timeout", "unrecognized_name"];
+    let samples = scrape(Gateway::new(Settings::default()));
+    for reason in expected {
+        assert_eq!(
+            value(&samples, "portcullis_tls_handshake_failures_total", &[("reason", reason)]),
+            Some(0.0)
+        );
+    }
+    let reasons: HashSet<_> = HandshakeCause::ALL.iter().map(|cause| cause.reason()).collect();
+    assert_eq!(reasons, expected.into());
 }
 
 #[test]
@@ -347,8 +420,28 @@ const INTRODUCTION: &str = "\
 These metrics of ingress-nginx have no equivalent: `success` and `errors` (reloads of nginx), and the connection
 states `reading`, `writing`, `waiting` and `handled`.
 
-## All metrics
+## Failed TLS handshakes
+
+```text
+portcullis_tls_handshake_failures_total{reason=\"failed\",cause=\"alert_unknown_ca\",host=\"shop.example.com\"} 12
+```
+
+`host` is the host of an Ingress or a route that the server name matches, such as `*.example.com`. It is `_unknown` if
+none matches or the name was not read. The causes `alert_…` are what clients claim: any client can send an alert.
+[Troubleshooting](troubleshooting.md#tls-handshakes-fail) has the repairs.
 ";
+
+fn handshake_causes() -> String {
+    let mut text = format!(
+        "At most {MAX_SERIES} series name a host; further failures count as host `_other`. At that limit, series \
+         without a failure for an hour are removed. So are those of a deleted host.\n\n\
+         | `cause` | `reason` | meaning |\n|---|---|---|\n"
+    );
+    for cause in HandshakeCause::ALL {
+        writeln!(text, "| `{}` | `{}` | {} |", cause.name(), cause.reason(), cause.description()).unwrap();
+    }
+    text
+}
 
 /// Metrics that the sources for OCSP and revocation register themselves.
 const OF_SOURCES: &str = "\
@@ -360,7 +453,7 @@ const OF_SOURCES: &str = "\
 ";
 
 fn markdown() -> String {
-    let mut page = format!("{INTRODUCTION}\n");
+    let mut page = format!("{INTRODUCTION}\n{}\n## All metrics\n\n", handshake_causes());
     for family in FAMILIES {
         let kind = format!("{:?}", family.kind).to_lowercase();
         let labels: Vec<_> = family.labels.iter().map(|label| format!("`{label}`")).collect();

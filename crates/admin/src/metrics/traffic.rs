@@ -7,6 +7,7 @@ use portcullis_base::counter::Counter;
 use portcullis_base::names::object::ServicePortRef;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_telemetry::handshake_failures::FailureKey;
 use portcullis_telemetry::histogram::Histogram;
 use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::route_stats::Counters;
@@ -210,16 +211,11 @@ pub(super) fn workers(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
     out.family(&family::REQUESTS_TOTAL).add(&[], counter(|w| &w.requests));
     out.family(&family::REQUESTS_IN_FLIGHT).add(&[], gauge(|w| &w.requests_in_flight));
 
-    let mut failures: BTreeMap<_, u64> = BTreeMap::new();
-    for (reason, count) in workers.iter().flat_map(|worker| worker.handshakes_failed.iter()) {
-        *failures.entry(reason).or_default() += count;
-    }
+    let failures = workers.iter().flat_map(|worker| worker.handshakes_failed.iter());
     let mut family = out.family(&family::HANDSHAKES);
     family.add(&["full"], counter(|w| &w.handshakes_full));
     family.add(&["resumed"], counter(|w| &w.handshakes_resumed));
-    family.add(&["failed"], failures.values().sum::<u64>());
-    let mut family = out.family(&family::HANDSHAKE_FAILURES);
-    failures.iter().for_each(|(reason, count)| family.add(&[reason], count));
+    family.add(&["failed"], failures.map(|(_, count)| count).sum::<u64>());
     out.family(&family::SNI_NO_MATCH).add(&[], counter(|w| &w.sni_no_match));
     let mut family = out.family(&family::DEFAULT_CERTIFICATE);
     family.add(&["true"], counter(|w| &w.default_for_host));
@@ -265,6 +261,13 @@ pub(super) fn workers(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
     let spans = workers.first().and_then(|worker| worker.spans.get());
     out.family(&family::SPANS_EXPORTED).add(&[], spans.map_or(0, |spans| spans.exported.get()));
     out.family(&family::SPANS_DROPPED).add(&[], spans.map_or(0, |spans| spans.dropped.get()));
+}
+
+pub(super) fn handshake_failures(out: &mut Exposition, series: &BTreeMap<FailureKey, u64>) {
+    let mut family = out.family(&family::HANDSHAKE_FAILURES);
+    for ((host, cause), count) in series {
+        family.add(&[cause.reason(), cause.name(), &host.to_string()], count);
+    }
 }
 
 fn overload(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {

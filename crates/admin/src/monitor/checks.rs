@@ -6,6 +6,7 @@ mod limits;
 pub mod policies;
 mod providers;
 mod relays;
+pub mod rotations;
 mod traffic;
 
 use std::sync::Arc;

@@ -4,12 +4,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
-use portcullis_telemetry::host_events::HandshakeCounts;
+use portcullis_telemetry::host_events::{CertificateId, HandshakeCounts};
 use portcullis_telemetry::worker_stats::WorkerStats;
 
 use super::errors::RecentErrors;
 use super::hosts::ServedHost;
+use super::rejections::CertificateTraffic;
 use super::series::{PER_MINUTE, SAMPLES, STEP, Sample, Series, Totals};
 
 #[derive(Default)]
@@ -34,6 +36,8 @@ struct HostHistory {
     handshakes: HandshakeCounts,
     /// Freed after 15 minutes without traffic.
     series: Option<Box<Series>>,
+    /// Sorted by certificate.
+    certificates: Vec<(CertificateId, CertificateTraffic)>,
     is_configured: bool,
 }
 
@@ -49,10 +53,16 @@ impl History {
         self.hosts.get(host)?.series.as_deref()
     }
 
-    /// Hosts with server errors or failed handshakes in the last minute.
+    pub fn of_certificate(&self, host: &HostPattern, id: CertificateId) -> Option<&CertificateTraffic> {
+        let host = self.hosts.get(host)?;
+        host.certificates.get(host.position(id).ok()?).map(|(_, traffic)| traffic)
+    }
+
+    /// Hosts with server errors or failed handshakes in the last minute, or with failed handshakes since.
     pub(super) fn hosts_with_errors(&self) -> impl Iterator<Item = &HostPattern> {
-        let has_errors =
-            |host: &HostHistory| host.series.as_ref().is_some_and(|it| it.last_minute().errors() > 0);
+        let has_errors = |host: &HostHistory| {
+            host.handshakes.failed > 0 || host.series.as_ref().is_some_and(|it| it.last_minute().errors() > 0)
+        };
         self.hosts.iter().filter(move |(_, host)| has_errors(host)).map(|(pattern, _)| pattern)
     }
 
@@ -65,8 +75,8 @@ impl History {
     pub fn collect(&mut self, workers: &[Arc<WorkerStats>], now: i64) {
         for events in workers.iter().map(|worker| worker.host_events.take()) {
             self.errors.add(events.errors, now);
-            for (host, handshakes) in events.handshakes {
-                self.hosts.entry(host).or_default().handshakes.add(handshakes);
+            for ((host, certificate), handshakes) in events.handshakes {
+                self.hosts.entry(host).or_default().add_handshakes(certificate, handshakes);
             }
         }
     }
@@ -100,6 +110,24 @@ impl History {
 }
 
 impl HostHistory {
+    fn position(&self, id: CertificateId) -> Result<usize, usize> {
+        self.certificates.binary_search_by_key(&id, |(id, _)| *id)
+    }
+
+    fn add_handshakes(&mut self, certificate: Option<CertificateId>, handshakes: HandshakeCounts) {
+        self.handshakes.add(handshakes);
+        let Some(id) = certificate else { return };
+        let position = self.position(id).unwrap_or_else(|position| {
+            // Most hosts have one certificate.
+            self.certificates.reserve_exact(1);
+            self.certificates.insert(position, (id, CertificateTraffic::default()));
+            position
+        });
+        if let Some((_, traffic)) = self.certificates.get_mut(position) {
+            traffic.add(handshakes);
+        }
+    }
+
     /// Returns the requests since the last sample.
     fn sample(&mut self, totals: Totals) -> Totals {
         let requests = self.totals.advance(totals);
@@ -108,6 +136,7 @@ impl HostHistory {
             self.series.get_or_insert_default().push(sample);
             self.series.take_if(|series| series.is_idle());
         }
+        self.certificates.retain_mut(|(_, traffic)| traffic.end_step());
         self.is_configured = true;
         requests
     }
@@ -118,6 +147,6 @@ fn handshakes_of(workers: &[Arc<WorkerStats>]) -> HandshakeCounts {
     let completed =
         workers.iter().map(|worker| worker.handshakes_full.get() + worker.handshakes_resumed.get());
     let failures = workers.iter().flat_map(|worker| worker.handshakes_failed.iter());
-    let failed = failures.filter(|(reason, _)| *reason != "closed").map(|(_, count)| count);
+    let failed = failures.filter(|(cause, _)| *cause != HandshakeCause::Closed).map(|(_, count)| count);
     HandshakeCounts { completed: completed.sum::<u64>() as u32, failed: failed.sum::<u64>() as u32 }
 }

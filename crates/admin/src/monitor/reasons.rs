@@ -7,7 +7,7 @@ pub fn describe(cause: Cause) -> &'static str {
         Cause::Refusal(reason) => reason.description(),
         Cause::Exchange(failure) => describe_failure(failure),
         Cause::Backend => "The backend responded with a server error.",
-        Cause::Handshake => "The TLS handshake failed, usually because the client rejected the certificate.",
+        Cause::Handshake(cause) => cause.description(),
     }
 }
 

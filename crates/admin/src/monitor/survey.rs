@@ -14,11 +14,13 @@ use portcullis_snapshot::clusters::ClusterKey;
 use super::affected::Affected;
 use super::checks::Checks;
 use super::checks::certificates::{Tls, TlsState};
+use super::checks::rotations::CERTIFICATE_REJECTED;
 use super::configuration::Configuration;
 use super::history::History;
 use super::hosts::{ServedHost, ServedRoute, served_hosts_among};
 use super::problem::{Problem, State};
 use super::relays::{Relay, relays};
+use super::rotations::{Rotations, id};
 use super::series::STEP;
 
 /// When each current cause was first seen with its current effect, in Unix seconds.
@@ -44,6 +46,8 @@ pub struct HostVerdict {
     pub host: ServedHost,
     pub tls: TlsState,
     pub certificate: Option<Arc<Certificate>>,
+    /// All that clients can get, of which `certificate` is the worst.
+    presented: Box<[Arc<Certificate>]>,
     /// The worst first, and one for each cause. Hosts share equal ones.
     pub problems: Box<[Arc<Problem>]>,
     /// Until then, errors in the traffic are attributed to a known problem.
@@ -113,6 +117,7 @@ impl Survey {
         hosts: &Affected,
         history: &History,
         onsets: &Onsets,
+        rotations: &Rotations,
         now: i64,
     ) -> Self {
         let mut checks = Checks::new(&configuration, now);
@@ -137,17 +142,26 @@ impl Survey {
         let verdicts = hosts.into_iter().map(|host| {
             let Tls { state: tls, certificate, problem, valid_until } = checks.tls(&host);
             let mut problems: Vec<_> = problem.into_iter().chain(checks.requests(&host)).collect();
+            let presented = checks.presented(&host);
+            problems.extend(
+                presented.iter().filter_map(|it| checks.rotation(&host.pattern, it, history, rotations)),
+            );
             let mut explained_until = earlier(&host.pattern).map_or(0, |verdict| verdict.explained_until);
             if problems.iter().any(|problem| problem.state == State::Fails) {
                 explained_until = now + SETTLING;
             } else if now >= explained_until {
-                problems.extend(checks.traffic(&host, history));
+                let is_explained = || {
+                    problems.iter().any(|problem| problem.reason == CERTIFICATE_REJECTED)
+                        || rotations.of(&host.pattern).is_some_and(|it| now < it.rejected_at + SETTLING)
+                };
+                let handshakes = checks.handshakes(&host, history).filter(|_| !is_explained());
+                problems.extend(checks.server_errors(&host, history).or(handshakes));
             }
             let is_steady =
                 problems.is_empty() && !host.routes.iter().any(ServedRoute::needs_external_server);
             let steady_until = if is_steady { valid_until } else { i64::MIN };
             let problems = by_cause(problems).map(&mut shared).collect();
-            HostVerdict { host, tls, certificate, problems, explained_until, steady_until }
+            HostVerdict { host, tls, certificate, presented, problems, explained_until, steady_until }
         });
         Self {
             at: now,
@@ -155,6 +169,26 @@ impl Survey {
             relays,
             configuration: configuration.clone(),
             is_partial: false,
+        }
+    }
+
+    /// Records the rotations since `before`, and the hosts whose clients reject a new certificate. Copies `rotations`
+    /// only if there are any.
+    pub(super) fn update_rotations(&self, before: &Self, history: &History, rotations: &mut Arc<Rotations>) {
+        let mut earlier = before.in_order();
+        for HostVerdict { host, presented, problems, .. } in &self.verdicts {
+            let old = earlier(&host.pattern).map(|old| &*old.presented);
+            if let Some(old) =
+                old.filter(|old| old.iter().map(|it| id(it)).ne(presented.iter().map(|it| id(it))))
+            {
+                Arc::make_mut(rotations).record(&host.pattern, [old, presented], history, self.at);
+            }
+            if problems.iter().any(|problem| problem.reason == CERTIFICATE_REJECTED) {
+                Arc::make_mut(rotations).set_rejected(&host.pattern, self.at);
+            }
+        }
+        if rotations.needs_pruning(self.at) {
+            Arc::make_mut(rotations).prune(self.at);
         }
     }
 

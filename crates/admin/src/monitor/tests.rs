@@ -1,5 +1,7 @@
 //! A survey of the affected hosts must find what a survey of all hosts finds.
 
+mod rotations;
+
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_compile::{Compiled, compile};
 use portcullis_settings::Settings;
@@ -27,8 +29,9 @@ impl Gateway {
         let (settings, now) = (Arc::new(Settings::default()), now());
         let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
         let compiled = Compiled::empty(&settings, &tickets, now).unwrap();
-        let monitor =
-            || Monitor::new(Configuration::at_startup(Arc::new(compiled.snapshot.clone())), Vec::new());
+        let monitor = || {
+            Monitor::new(Configuration::at_startup(Arc::new(compiled.snapshot.clone())), vec![Arc::default()])
+        };
         let (partial, complete) = (monitor(), monitor());
         Self { store: Store::new(), compiled, inventory: Inventory::default(), partial, complete, now }
     }

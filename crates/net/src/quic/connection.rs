@@ -59,13 +59,17 @@ impl QuicConnection {
         poll_fn(|cx| {
             let updated = self.update();
             if updated.is_ok() && !self.state.borrow().quic.is_handshaking() {
-                return Poll::Ready(Ok(self.state.borrow().quic.crypto_session().handshake_data()));
+                return Poll::Ready(Ok(self.handshake_data()));
             }
             self.flush(cx);
             updated?;
             Poll::Pending
         })
         .await
+    }
+
+    pub fn handshake_data(&self) -> Option<Box<dyn Any>> {
+        self.state.borrow().quic.crypto_session().handshake_data()
     }
 
     /// Handles timeouts and the events of received packets. Fails once the connection is closed.

@@ -11,7 +11,7 @@ use std::task::Poll;
 
 use futures_util::FutureExt;
 use portcullis_base::clock;
-use portcullis_base::names::HostName;
+use portcullis_base::names::{HostName, HostPattern};
 use portcullis_net::connections::{Evicted, OpenConnection};
 use portcullis_net::drain::DrainWatch;
 use portcullis_net::handshakes::HandshakeEvicted;
@@ -22,6 +22,8 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::hosts::PassedHost;
 use portcullis_snapshot::streams::TcpService;
+use portcullis_telemetry::handshake_failures::FailedHost;
+use portcullis_telemetry::host_events::CertificateId;
 use portcullis_tls::accept::{
     AcceptOutcome, Accepted, HandshakeError, Hello, HelloAction, PassthroughConnection, ServedIdentity,
     TlsPort, accept,
@@ -187,7 +189,7 @@ pub async fn serve(
     })
     .await
     {
-        Ok(AcceptOutcome::Accepted(accepted)) => {
+        Some(AcceptOutcome::Accepted(accepted)) => {
             worker.count_handshake(&accepted.identity, accepted.resumed, accepted.stapled);
             if let Some(host) = worker.backend_without_http(site, &accepted) {
                 return open
@@ -198,11 +200,10 @@ pub async fn serve(
             let client = ClientConnection::new(worker.pipeline.clone(), peer, port, Some(accepted.identity));
             (ClientStream::Tls(accepted.stream), mesh_client, client.at(site).on(connection), accepted.http2)
         }
-        Ok(AcceptOutcome::Passthrough(PassthroughConnection { stream, sent, to })) => {
+        Some(AcceptOutcome::Passthrough(PassthroughConnection { stream, sent, to })) => {
             return open.relay((ClientStream::Plain(stream), sent), to, peer, destination).await;
         }
-        Ok(AcceptOutcome::Challenged) => return,
-        Err(reason) => return worker.stats().handshakes_failed.count(reason),
+        Some(AcceptOutcome::Challenged) | None => return,
     };
     if is_http2 {
         let mut serving =
@@ -224,7 +225,7 @@ async fn serve_tunnels(
 ) {
     let Ok(local) = stream.local_addr() else { return };
     let Some(tls) = worker.state.with_snapshot(|snapshot| snapshot.hbone.clone()) else {
-        return worker.stats().handshakes_failed.count(HandshakeError::NoTrust.reason());
+        return worker.count_failure(&HandshakeError::NoTrust, None);
     };
     match worker
         .limit_handshake(pin!(worker.pace.run(pin!(tls.accept(stream)))), settings, &drain.connection)
@@ -238,7 +239,7 @@ async fn serve_tunnels(
             let serving = pin!(Rc::new(tunnels).serve(stream, Http2Limits::new(settings), drain));
             worker.serve_while_trusted(peer, client, serving).await;
         }
-        Err(reason) => worker.stats().handshakes_failed.count(reason),
+        Err(error) => worker.count_failure(&error, None),
     }
 }
 
@@ -279,7 +280,7 @@ impl Worker {
         }
     }
 
-    /// `destination` is that of the PROXY protocol header.
+    /// Returns `None` after counting a failure. `destination` is that of the PROXY protocol header.
     async fn handshake(
         &self,
         stream: TcpStream,
@@ -288,7 +289,7 @@ impl Worker {
         site: SiteKey,
         settings: &Settings,
         connection: &OpenConnection,
-    ) -> Result<AcceptOutcome<PassedHost>, &'static str> {
+    ) -> Option<AcceptOutcome<PassedHost>> {
         let passes = |snapshot: &Snapshot| {
             settings.enable_ssl_passthrough
                 || snapshot.gateways.site(site).is_some_and(|site| site.has_passthrough())
@@ -297,7 +298,7 @@ impl Worker {
         let needs_local = self.state.with_snapshot(|snapshot| snapshot.address_certificates.has_several());
         let local =
             needs_local.then(|| Some(destination.or_else(|| stream.local_addr().ok())?.ip())).flatten();
-        let host = Cell::new(None);
+        let (host, certificate) = (Cell::new(None), Cell::new(None));
         let decide = |hello: &Hello<'_>| {
             let snapshot = self.state.snapshot();
             if let Some(challenge) = snapshot.challenges.as_ref().and_then(|acme| acme.on_hello(hello)) {
@@ -312,7 +313,9 @@ impl Worker {
             if let (Some(acme), TlsPort::Https) = (&snapshot.challenges, port) {
                 acme.on_answer(hello, &answer, client);
             }
-            answer.map(HelloAction::Handshake)
+            let parameters = answer?;
+            certificate.set(Some(CertificateId::of(&parameters.identity.certificate.pair.digest)));
+            Ok(HelloAction::Handshake(parameters))
         };
         let handshake = pin!(async {
             let plaintext = match accept(Incoming::new(stream, may_pass), decide).await {
@@ -324,10 +327,35 @@ impl Worker {
             Err(HandshakeError::NotTls)
         });
         let outcome = self.limit_handshake(pin!(self.pace.run(handshake)), settings, connection).await;
-        if let Some(host) = host.take() {
-            self.state.journal.host_events().add_handshake(host, outcome.is_ok());
+        let host = match &outcome {
+            Err(HandshakeError::ObsoleteVersion(name)) => self.host_of(site, name.as_ref()),
+            _ => host.take(),
+        };
+        let failure = outcome.as_ref().err().inspect(|error| self.count_failure(error, host.as_ref()));
+        if let Some(host) = host {
+            let is_resumed = matches!(&outcome, Ok(AcceptOutcome::Accepted(accepted)) if accepted.resumed);
+            let presented = certificate.get().filter(|_| !is_resumed);
+            self.state.journal.host_events().add_handshake(
+                host,
+                presented,
+                failure.map(HandshakeError::cause),
+            );
         }
-        outcome
+        outcome.ok()
+    }
+
+    /// The configured host that a server name matches.
+    pub(super) fn host_of(&self, site: SiteKey, name: Option<&HostName>) -> Option<HostPattern> {
+        let name = name?.as_str();
+        self.state.with_snapshot(|snapshot| snapshot.host_pattern(site, Some(name)).cloned())
+    }
+
+    pub(super) fn count_failure(&self, error: &HandshakeError, host: Option<&HostPattern>) {
+        let cause = error.cause();
+        self.stats().handshakes_failed.count(cause, host);
+        if !matches!(error, HandshakeError::Closed(_)) {
+            tracing::debug!(cause = %cause.name(), host = %FailedHost::of(host), %error, "handshake failed");
+        }
     }
 
     /// Applies the timeout and the limit for concurrent handshakes.
@@ -336,21 +364,14 @@ impl Worker {
         handshake: Pin<&mut impl Future<Output = Result<T, HandshakeError>>>,
         settings: &Settings,
         connection: &OpenConnection,
-    ) -> Result<T, &'static str> {
+    ) -> Result<T, HandshakeError> {
         let _counted = self.stats().handshakes.count();
         let handshake = self.state.deadlines.timeout(settings.tls_handshake_timeout, handshake);
         let handshake = self.handshakes.run(settings.max_handshakes, handshake);
-        let result = connection.unless_evicted(handshake).await;
-        match result {
-            Ok(Ok(Ok(Ok(accepted)))) => Ok(accepted),
-            Ok(Ok(Ok(Err(error)))) => {
-                if !matches!(error, HandshakeError::Closed(_)) {
-                    tracing::debug!(%error, "handshake failed");
-                }
-                Err(error.reason())
-            }
-            Ok(Ok(Err(_))) => Err("timeout"),
-            Ok(Err(HandshakeEvicted)) | Err(Evicted) => Err("crowded_out"),
+        match connection.unless_evicted(handshake).await {
+            Ok(Ok(Ok(result))) => result,
+            Ok(Ok(Err(_))) => Err(HandshakeError::Timeout),
+            Ok(Err(HandshakeEvicted)) | Err(Evicted) => Err(HandshakeError::CrowdedOut),
         }
     }
 

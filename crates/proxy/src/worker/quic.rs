@@ -16,7 +16,7 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::shared::Shared;
 use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, TlsPort};
-use portcullis_tls::quic::{QuicTls, accept};
+use portcullis_tls::quic::{QuicHandshake, QuicTls};
 use tokio::task::spawn_local;
 
 use super::connection::CountedConnection;
@@ -117,23 +117,27 @@ async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
     // It stays the client address if the client migrates, because a new address is in use before it is validated.
     let (peer, counted) = (attempt.peer(), open.connection());
     counted.set_task().await;
-    let handshake = async {
-        worker.pace.take_turn().await;
-        let mut quic = attempt.accept(&http3::transport_limits(&worker.state.settings()))?;
-        counted.set_server(quic.buffers());
-        let tls = accept(&mut quic).await?;
-        Ok((quic, tls))
-    };
-    let handshake = worker.limit_handshake(pin!(handshake), &worker.state.settings(), counted).await;
-    let mut server = match handshake {
-        Ok((quic, tls)) => {
-            worker.count_handshake(&tls.identity, tls.resumed, tls.stapled);
-            worker.stats().quic.established.add_one();
-            let client =
-                ClientConnection::new(worker.pipeline.clone(), peer, None, Some(tls.identity)).on(counted);
-            Server::new(&worker.state, quic, client, worker.drain.watch_for(counted.clone()))
-        }
-        Err(reason) => return worker.stats().handshakes_failed.count(reason),
+    let mut server = {
+        let mut handshake = QuicHandshake::default();
+        let steps = async {
+            worker.pace.take_turn().await;
+            let quic = handshake.start(attempt, &http3::transport_limits(&worker.state.settings()))?;
+            counted.set_server(quic.buffers());
+            handshake.finish().await
+        };
+        let outcome = worker.limit_handshake(pin!(steps), &worker.state.settings(), counted).await;
+        let (quic, tls) = match outcome {
+            Ok(established) => established,
+            Err(error) => {
+                let host = worker.host_of(SiteKey::Https, handshake.into_server_name().as_ref());
+                return worker.count_failure(&error, host.as_ref());
+            }
+        };
+        worker.count_handshake(&tls.identity, tls.resumed, tls.stapled);
+        worker.stats().quic.established.add_one();
+        let client =
+            ClientConnection::new(worker.pipeline.clone(), peer, None, Some(tls.identity)).on(counted);
+        Server::new(&worker.state, quic, client, worker.drain.watch_for(counted.clone()))
     };
     server.serve().await;
 }

@@ -138,6 +138,20 @@ impl Repairs<'_> {
         Repair { text: text.into(), code }
     }
 
+    /// Clients reject the certificate that replaced the one with `old_serial`.
+    pub fn rejected(self, host: &HostPattern, secret: &ObjectName, old_serial: &str) -> Repair {
+        let check = self.handshakes(host);
+        // A certificate of ACME or the local CA cannot be restored.
+        if secret.namespace.is_empty() && !secret.name.starts_with('/') {
+            return check;
+        }
+        let text = format!(
+            "Restore the certificate with serial {old_serial}, or put a complete chain from a CA that clients trust \
+             into Secret {secret}. To see the chain"
+        );
+        Repair { text, ..check }
+    }
+
     fn has_acme(self) -> bool {
         self.settings().acme_email.is_some() || self.settings().acme_accounts.is_some()
     }

@@ -221,6 +221,8 @@ topics! {
         CertificateNotIssued: "An automatic certificate could not be issued.",
             "Remove the cause in the message; see [ACME](acme.md).";
         CertificateNotYetValid: "The certificate is not valid yet.", "Check the clock, or wait.";
+        CertificateRejected: "Clients reject a certificate since it replaced another one.",
+            "Restore the previous one, or [correct the new one](troubleshooting.md#clients-reject-a-new-certificate).";
         CertificateRevoked: "The CA has revoked the certificate.", "Replace it.";
         CertificateUnknown: "The OCSP responder does not know the certificate.",
             "Check its chain, or wait if it is new.";

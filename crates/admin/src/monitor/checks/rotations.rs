@@ -1,0 +1,88 @@
+//! Clients that started to reject a certificate after it replaced another one.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_certs::map::Certificate;
+use portcullis_telemetry::host_events::HandshakeCounts;
+use portcullis_telemetry::reasons::Cause;
+
+use super::Checks;
+use crate::monitor::history::History;
+use crate::monitor::hosts::ServedHost;
+use crate::monitor::problem::{Problem, State, date};
+use crate::monitor::rotations::{Rotation, Rotations, id};
+
+pub const CERTIFICATE_REJECTED: &str = "CertificateRejected";
+
+impl Checks<'_> {
+    /// The certificates that clients of the host can get, except the generated default certificate.
+    pub fn presented(&self, host: &ServedHost) -> Box<[Arc<Certificate>]> {
+        let (snapshot, name) = (&self.configuration.snapshot, host.pattern.to_string());
+        let map = &snapshot.certificates;
+        let of_ingress = host.ingress.as_ref().map(|_| map.find(&name).unwrap_or(&map.default));
+        // The names of a wildcard can select any certificate of a listener.
+        let is_wide = !matches!(host.pattern, HostPattern::Exact(_));
+        let for_names = host.tls_listeners.iter().filter(|_| is_wide).flat_map(|it| &it.certificates);
+        let bound =
+            of_ingress.into_iter().chain(for_names).flat_map(|it| it.iter()).map(|it| &it.certificate);
+        let of_listeners = host.tls_listeners.iter().flat_map(|it| snapshot.certificates_of(it, &name));
+        let mut all: Vec<_> = bound.chain(of_listeners).filter(|it| it.secret.is_some()).cloned().collect();
+        all.sort_by_key(|it| id(it));
+        all.dedup_by_key(|it| id(it));
+        all.into()
+    }
+
+    pub fn rotation(
+        &self,
+        host: &HostPattern,
+        certificate: &Certificate,
+        history: &History,
+        rotations: &Rotations,
+    ) -> Option<Problem> {
+        let minute = history.of_certificate(host, id(certificate))?.last_minute();
+        let rotation = rotations.of(host)?.rotations.iter().find(|it| it.certificate == id(certificate))?;
+        let secret = certificate.secret.as_ref().filter(|_| rotation.baseline.is_exceeded_by(minute))?;
+        let HandshakeCounts { completed, failed } = minute;
+        let message = format!(
+            "Clients reject the certificate in Secret {secret} since its rotation on {}: {}. {failed} of {} full \
+             handshakes of the last minute ended with a certificate alert{}.",
+            date(rotation.at),
+            replacement(rotation, &secret.to_string(), &certificate.pair.serial),
+            u64::from(completed) + u64::from(failed),
+            alerts(host, history, rotation.at.max(self.now - 60)),
+        );
+        Some(Problem {
+            // Any client can send alerts, so they never make a host fail.
+            state: State::Degraded,
+            reason: CERTIFICATE_REJECTED,
+            symptom: "Rejected certificate",
+            object: Some(ObjectRef::new(Kind::Secret, secret)),
+            message,
+            repair: self.repairs.rejected(host, secret, &rotation.old_serial),
+            since: self.now,
+        })
+    }
+}
+
+fn replacement(Rotation { old_secret, old_serial, .. }: &Rotation, secret: &str, serial: &str) -> String {
+    if old_secret != secret {
+        format!("serial {serial} replaced serial {old_serial} of Secret {old_secret}")
+    } else if old_serial == serial {
+        format!("serial {serial} stayed, but the chain or the key changed")
+    } else {
+        format!("serial {serial} replaced serial {old_serial}")
+    }
+}
+
+fn alerts(host: &HostPattern, history: &History, since: i64) -> String {
+    let names = history.errors.of(host).iter().filter_map(|it| match it.error.cause {
+        Cause::Handshake(cause) if cause.is_certificate_alert() && it.last >= since => Some(cause.name()),
+        _ => None,
+    });
+    let mut names: Vec<_> = names.collect();
+    names.sort_unstable();
+    if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) }
+}

@@ -1,0 +1,65 @@
+//! The series of the metric for failed handshakes. All workers share one limit, and a series keeps its place, so that
+//! its count never moves to another one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::handshake_cause::HandshakeCause;
+use portcullis_snapshot::Snapshot;
+use portcullis_telemetry::handshake_failures::{FailedHost, FailureKey, MAX_SERIES, bounded_entry};
+use portcullis_telemetry::worker_stats::WorkerStats;
+
+use super::affected::Affected;
+use super::hosts::served_hosts_among;
+
+/// Seconds without a failure after which a series gives way to new ones.
+const IDLE: i64 = 3600;
+
+#[derive(Default)]
+pub struct FailureSeries(HashMap<FailureKey, Failures>);
+
+#[derive(Default)]
+struct Failures {
+    count: u64,
+    /// In Unix seconds.
+    last: i64,
+}
+
+impl FailureSeries {
+    /// Adds the new failures of the workers, and returns all series.
+    pub fn collect(
+        &mut self,
+        workers: &[Arc<WorkerStats>],
+        snapshot: &Snapshot,
+        now: i64,
+    ) -> BTreeMap<FailureKey, u64> {
+        if self.0.len() >= MAX_SERIES {
+            self.0.retain(|(host, _), it| !matches!(host, FailedHost::Configured(_)) || now - it.last < IDLE);
+        }
+        for (key, count) in workers.iter().flat_map(|worker| worker.handshakes_failed.take_unread()) {
+            let failures = bounded_entry(&mut self.0, key);
+            *failures = Failures { count: failures.count + count, last: now };
+        }
+        self.remove_deleted_hosts(snapshot);
+        // Each reason has a series from the start, so that queries for it have a result.
+        let of_reasons = HandshakeCause::ALL.iter().filter(|it| it.reason() == it.name());
+        let zeros =
+            of_reasons.chain([&HandshakeCause::Other]).map(|cause| ((FailedHost::Unknown, *cause), 0));
+        let mut all: BTreeMap<_, _> = zeros.collect();
+        all.extend(self.0.iter().map(|(key, failures)| (key.clone(), failures.count)));
+        all
+    }
+
+    fn remove_deleted_hosts(&mut self, snapshot: &Snapshot) {
+        let without_ingress = self.0.keys().filter_map(|(host, _)| match host {
+            FailedHost::Configured(host) if snapshot.hosts.get(host).is_none() => Some(host.clone()),
+            _ => None,
+        });
+        let mut deleted: BTreeSet<_> = without_ingress.collect();
+        for served in served_hosts_among(snapshot, &Affected::Hosts(deleted.clone())) {
+            deleted.remove(&served.pattern);
+        }
+        self.0.retain(|(host, _), _| !matches!(host, FailedHost::Configured(host) if deleted.contains(host)));
+    }
+}

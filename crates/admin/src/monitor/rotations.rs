@@ -1,0 +1,136 @@
+//! Certificates that were replaced recently, by host. The next generation inherits them: never change the meaning of a
+//! field.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_certs::map::Certificate;
+use portcullis_telemetry::host_events::CertificateId;
+use serde::{Deserialize, Serialize};
+
+use super::history::History;
+use super::rejections::Baseline;
+
+/// Seconds for which a host is watched after a rotation, and after its clients last rejected the new certificate.
+const WATCHED: i64 = 3600;
+const MAX_HOSTS: usize = 1000;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Rotations(BTreeMap<String, WatchedHost>);
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WatchedHost {
+    /// At most one for each certificate of the host.
+    pub rotations: Vec<Rotation>,
+    /// When rejections were last reported, in Unix seconds; 0 if never.
+    pub rejected_at: i64,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rotation {
+    /// In Unix seconds.
+    pub at: i64,
+    /// The new certificate.
+    pub certificate: CertificateId,
+    pub old_secret: String,
+    pub old_serial: String,
+    pub baseline: Baseline,
+}
+
+pub fn id(certificate: &Certificate) -> CertificateId {
+    CertificateId::of(&certificate.pair.digest)
+}
+
+impl Rotations {
+    pub fn of(&self, host: &HostPattern) -> Option<&WatchedHost> {
+        self.0.get(&host.to_string())
+    }
+
+    /// Records each certificate in `new` that takes the place of one in `old`.
+    pub fn record(
+        &mut self,
+        host: &HostPattern,
+        [old, new]: [&[Arc<Certificate>]; 2],
+        history: &History,
+        now: i64,
+    ) {
+        let has = |all: &[Arc<Certificate>], wanted| all.iter().any(|it| id(it) == wanted);
+        for added in new.iter().filter(|it| !has(old, id(it))) {
+            let removed = old.iter().filter(|it| !has(new, id(it)));
+            let likeness = |it: &&Arc<Certificate>| {
+                (it.secret == added.secret, it.pair.algorithm == added.pair.algorithm)
+            };
+            let Some(replaced) = removed.max_by_key(likeness) else { return };
+            let rotations = &mut self.0.entry(host.to_string()).or_default().rotations;
+            let usual = history.of_certificate(host, id(replaced)).map(|it| it.baseline).unwrap_or_default();
+            let previous = rotations.iter().find(|it| it.certificate == id(replaced));
+            let baseline = previous.map_or(usual, |previous| previous.baseline.followed_by(usual));
+            rotations.retain(|it| it.certificate != id(added));
+            rotations.push(Rotation {
+                at: now,
+                certificate: id(added),
+                old_secret: replaced.secret.as_ref().map(ToString::to_string).unwrap_or_default(),
+                old_serial: replaced.pair.serial.to_string(),
+                baseline,
+            });
+        }
+        if let Some(watched) = self.0.get_mut(&host.to_string()) {
+            watched.rotations.retain(|it| has(new, it.certificate));
+        }
+    }
+
+    pub fn set_rejected(&mut self, host: &HostPattern, now: i64) {
+        if let Some(watched) = self.0.get_mut(&host.to_string()) {
+            watched.rejected_at = now;
+        }
+    }
+
+    pub fn needs_pruning(&self, now: i64) -> bool {
+        self.0.len() > MAX_HOSTS || self.0.values().any(|host| host.is_over(now))
+    }
+
+    /// Beyond the limit, keeps hosts with rejections first, then those with traffic, then the latest rotations.
+    pub fn prune(&mut self, now: i64) {
+        let mut all: Vec<_> = std::mem::take(&mut self.0).into_iter().collect();
+        all.retain(|(_, host)| !host.is_over(now));
+        all.sort_by_key(|(_, host)| {
+            let has_traffic = host.rotations.iter().any(|it| it.baseline.total() > 0);
+            Reverse((host.rejected_at, has_traffic, host.rotated_at()))
+        });
+        self.0.extend(all.into_iter().take(MAX_HOSTS));
+    }
+}
+
+impl WatchedHost {
+    fn rotated_at(&self) -> i64 {
+        self.rotations.last().map_or(0, |rotation| rotation.at)
+    }
+
+    fn is_over(&self, now: i64) -> bool {
+        now.saturating_sub(self.rotated_at().max(self.rejected_at)) >= WATCHED
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_with_rejections_and_the_latest_rotations_are_kept() {
+        let watched =
+            |at| WatchedHost { rotations: vec![Rotation { at, ..Rotation::default() }], rejected_at: 0 };
+        let mut rotations = Rotations((0..2000).map(|at| (format!("{at}.example"), watched(at))).collect());
+        let host = |number| HostPattern::parse(&format!("{number}.example")).unwrap();
+        rotations.set_rejected(&host(0), 1);
+        assert!(rotations.needs_pruning(2000));
+        rotations.prune(2000);
+        assert_eq!(
+            [0, 1, 1000, 1001].map(|it| rotations.of(&host(it)).is_some()),
+            [true, false, false, true]
+        );
+    }
+}
