@@ -50,7 +50,8 @@ impl Vault {
 
         let keys = vault.post("sys/init", &json!({ "secret_shares": 1, "secret_threshold": 1 }));
         keys["root_token"].as_str().expect("a token").clone_into(&mut vault.token);
-        let mount = json!({ "max_lease_ttl": "8760h", "allowed_response_headers": ["Link", "Location", "Replay-Nonce"] });
+        let headers = ["Link", "Location", "Replay-Nonce"];
+        let mount = json!({ "max_lease_ttl": "8760h", "allowed_response_headers": headers });
         for (path, body) in [
             ("sys/unseal", json!({ "key": keys["keys"][0] })),
             ("sys/mounts/pki", json!({ "type": "pki", "config": mount })),

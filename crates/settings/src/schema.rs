@@ -391,7 +391,8 @@ settings! {
     /// of the CA.
     acme_profile: Option<String> = None,
         Restart("issuers are started with the process"), None, "shortlived";
-    /// Key type of the certificates of `acme-directory`. Applies from the next order.
+    /// Key type of the certificates of `acme-directory`: `ecdsa-p256`, `ecdsa-p384`, `rsa-2048`, `rsa-3072` or
+    /// `rsa-4096`. Applies from the next order.
     acme_key_type: AcmeKeyType = AcmeKeyType::EcdsaP256,
         Restart("issuers are started with the process"), None, "rsa-2048";
     /// Selects among the chains that the CA offers, by the common name of the issuer of the topmost certificate. Applies
