@@ -8,6 +8,8 @@ use portcullis::testing::{eventually, ports};
 use serde_json::{Value, json};
 
 use super::backend::Backend;
+use super::certificates::Authority;
+use super::chart;
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
 use super::rights::{RBAC, kubeconfig, rbac_in};
@@ -30,6 +32,11 @@ fn start(plane: &ControlPlane, port: u16) -> Gateway {
 fn expect_applied(plane: &ControlPlane, manifest: &str) -> String {
     eventually("the webhook does not answer", || plane.dry_run(manifest));
     plane.kubectl_apply(manifest).unwrap()
+}
+
+/// Returns the warnings.
+fn dry_run(plane: &ControlPlane, manifest: &str) -> Result<String, String> {
+    plane.kubectl_apply_with(&["--dry-run=server"], manifest)
 }
 
 fn plain(name: &str, host: &str) -> String {
@@ -131,4 +138,51 @@ fn open_connections_get_a_decision_after_a_restart_and_after_sigterm() {
         }
     }
     gateway.wait();
+}
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn kubectl_shows_what_the_gate_does_with_a_secret_and_is_never_refused() {
+    let plane = ControlPlane::start_private();
+    plane.namespace("portcullis");
+    plane.apply(RBAC);
+    plane.namespace("admission");
+    plane.apply(&Backend::start("admission").manifest("admission", "web"));
+    plane.apply(&ingress("admission", "web", "a.example.com", "tls"));
+    let [port] = ports::free();
+    let chart =
+        chart::rendered(&chart::helm(), "controller: {admissionWebhooks: {enabled: true, secrets: true}}");
+    let webhooks =
+        chart.split("\n---\n").find(|it| it.contains("\nkind: ValidatingWebhookConfiguration")).unwrap();
+    let mut webhooks: Value = serde_saphyr::from_str(webhooks).unwrap();
+    webhooks["metadata"]["name"] = json!("portcullis");
+    for webhook in webhooks["webhooks"].as_array_mut().unwrap() {
+        let path = webhook["clientConfig"]["service"]["path"].as_str().unwrap();
+        webhook["clientConfig"] = json!({ "url": format!("https://127.0.0.1:{port}{path}") });
+    }
+    plane.apply(&webhooks.to_string());
+    let authority = Authority::new();
+    let (good, other_name) = (authority.issue("a.example.com"), authority.issue("b.example.com"));
+    let bad = other_name.manifest("admission", "tls");
+    plane.kubectl_apply(&good.manifest("admission", "tls")).unwrap();
+    let mut gateway = start(&plane, port);
+    gateway.expect_https(&authority, "a.example.com", &good.certificate);
+
+    let held = "does not cover a.example.com: it covers b.example.com; the previous certificate stays in use";
+    eventually("the warning", || dry_run(&plane, &bad).is_ok_and(|output| output.contains(held)));
+    assert_eq!(gateway.reasons("admission", "web"), [""; 0], "a review changes nothing");
+    assert!(!gateway.log().contains("b.example.com"));
+    let output = dry_run(&plane, &authority.issue("a.example.com").manifest("admission", "tls")).unwrap();
+    assert!(!output.contains("Warning"), "{output}");
+
+    assert!(plane.kubectl_apply(&bad).unwrap().contains(held));
+    eventually("the hold", || gateway.reasons("admission", "web") == ["HostMismatch"]);
+    gateway.expect_https(&authority, "a.example.com", &good.certificate);
+    let accept = format!("portcullis.dev/accept-certificate={}", other_name.serial());
+    plane.kubectl(&["-n", "admission", "annotate", "secret", "tls", &accept]);
+    eventually("the acceptance", || gateway.served(Some("a.example.com")) != good.certificate);
+
+    gateway.end();
+    let output = plane.kubectl_apply(&authority.issue("c.example.com").manifest("admission", "tls")).unwrap();
+    assert!(!output.contains("does not cover"), "{output}");
 }

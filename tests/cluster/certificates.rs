@@ -63,6 +63,12 @@ impl Authority {
 }
 
 impl Pair {
+    pub fn serial(&self) -> String {
+        let pair =
+            portcullis_certs::keys::KeyPair::parse(self.certificate_pem.as_bytes(), self.key_pem.as_bytes());
+        pair.unwrap().serial.into()
+    }
+
     pub fn manifest(&self, namespace: &str, name: &str) -> String {
         let indented = |pem: &str| pem.lines().map(|line| format!("    {line}\n")).collect::<String>();
         format!(

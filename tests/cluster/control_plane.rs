@@ -157,7 +157,11 @@ impl ControlPlane {
 
     /// Runs `kubectl apply`. Returns the warnings of the API server, or the error.
     pub fn kubectl_apply(&self, manifest: &str) -> Result<String, String> {
-        let output = self.run_kubectl(&["apply", "-f", "-"], manifest);
+        self.kubectl_apply_with(&[], manifest)
+    }
+
+    pub fn kubectl_apply_with(&self, flags: &[&str], manifest: &str) -> Result<String, String> {
+        let output = self.run_kubectl(&[&["apply", "-f", "-"], flags].concat(), manifest);
         let messages = String::from_utf8_lossy(&output.stderr).into_owned();
         if output.status.success() { Ok(messages) } else { Err(messages) }
     }

@@ -2,7 +2,7 @@
 
 mod names;
 mod other_cas;
-mod scripted_ca;
+pub mod scripted_ca;
 mod vault;
 
 use std::fs;

@@ -57,7 +57,18 @@ fn printed_commands_work_during_rotations() {
         let after = line.split_once(" -> ").unwrap_or_else(|| panic!("{line}")).1;
         u64::from_str_radix(after.split(' ').next().unwrap(), 16).unwrap()
     };
-    let rotation_lines: Vec<_> = lines.by_ref().filter(|line| line.contains("serial ")).take(3).collect();
+    let progress = lines.by_ref().filter(|line| !line.is_empty()).take(12);
+    let (rotation_lines, accidents): (Vec<_>, Vec<_>) = progress.partition(|line| line.contains("serial "));
+    let reasons = [
+        "CandidateExpired",
+        "StagingCertificate",
+        "HostMismatch",
+        "KeyMismatch",
+        "CandidateNotYetValid",
+        "ServerAuthUsageMissing",
+    ];
+    let outcomes: Vec<_> = accidents.iter().map(|line| line.split_once(": ").unwrap().1).collect();
+    assert_eq!(outcomes, reasons.map(|reason| format!("held ({reason})")));
     let serials: Vec<_> = rotation_lines.iter().map(serial).collect();
     assert!(serials.windows(2).all(|pair| pair[0] < pair[1]), "{rotation_lines:#?}");
 

@@ -4,9 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
+use portcullis::testing::certificates::Authority;
 use tempfile::TempDir;
 
 use crate::launcher::portcullis;
+use crate::manifests::{self, Ingress};
 
 struct Versions(TempDir);
 
@@ -309,4 +311,23 @@ fn symlink_loops_are_an_error() {
     let answer = versions.diff_folders();
     assert_eq!(answer.code(), Some(1));
     assert!(answer.error().contains("nested folders"), "{}", answer.error());
+}
+
+#[test]
+fn shows_the_certificates_that_the_gate_would_hold() {
+    let (ca, staging) = (Authority::new("root"), Authority::new("(STAGING) root"));
+    let site = |name: &str| {
+        Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web").tls(name).yaml()
+    };
+    let tls =
+        |name: &str, ca: &Authority| manifests::secret(name, &ca.leaf(&[&format!("{name}.example")]).issue());
+    let versions = Versions::new()
+        .both("sites.yaml", &(site("good") + &site("bad")))
+        .old("tls.yaml", &(tls("good", &ca) + &tls("bad", &ca)))
+        .new_version("tls.yaml", &(tls("good", &ca) + &tls("bad", &staging)));
+    let answer = versions.diff_folders();
+    let text = String::from_utf8_lossy(&answer.0.stdout);
+    let (_, gate) = text.split_once("Certificates after the change:").unwrap_or_else(|| panic!("{text}"));
+    assert!(gate.contains("Secret default/bad is from a staging CA") && !gate.contains("good"), "{text}");
+    assert_eq!(answer.code(), Some(0));
 }

@@ -162,6 +162,22 @@ impl Gateway {
         eventually("the old generation to end", || self.serving().is_some_and(|(_, all)| all == 1));
     }
 
+    /// Kills the generation, and waits until another one serves.
+    pub fn crash(&self) {
+        let (before, _) = eventually("a generation", || self.serving());
+        rustix::process::kill_process(self.processes()[1], rustix::process::Signal::KILL).unwrap();
+        eventually("another generation", || {
+            self.serving().is_some_and(|(now, all)| now > before && all == 1)
+        });
+    }
+
+    /// Stops the gateway and starts it in the same folder, on other ports.
+    pub fn stop_and_start(mut self) -> Self {
+        self.terminate();
+        self.wait();
+        Setup { launcher: Launcher::new(self.folder), ..Setup::new() }.start()
+    }
+
     /// Starts another generation and waits until it serves. Older ones may still drain.
     pub fn hand_over(&self) {
         let (before, _) = eventually("a generation", || self.serving());

@@ -87,9 +87,9 @@ fn hosts_are_judged_as_their_clients_see_them() {
         .service("half", &[backend.address(), refusing_address()])
         .secret("tls", &authority.leaf(&["*.test.example"]).issue())
         .secret("other", &authority.leaf(&["other.example"]).issue())
-        .secret("early", &authority.leaf(&["early.test.example"]).valid(4_000_000_000, 4_000_086_400).issue())
+        .secret("early", &authority.leaf(&["early.example"]).valid(4_000_000_000, 4_000_086_400).issue())
         .manifest(GATEWAY_API)
-        .ingress(&site("early", "web").tls("early"))
+        .ingress(&Ingress::new("early", "early.example").path("Prefix", "/", "web").tls("early"))
         .ingress(&site("half", "half"))
         .ingress(&site("plain", "web"))
         .ingress(&site("typo", "wbe"))
@@ -105,7 +105,7 @@ fn hosts_are_judged_as_their_clients_see_them() {
         [
             "bare.example: fails: Failed handshake: InvalidCertificateRef Secret default/lost",
             "broken.test.example: fails: 500 response: BackendNotFound HTTPRoute default/broken",
-            "early.test.example: fails: Certificate not yet valid: CertificateNotYetValid Secret default/early",
+            "early.example: fails: Certificate not yet valid: CertificateNotYetValid Secret default/early",
             "half.test.example: degraded: Endpoint lost: EndpointUnhealthy Service default/half",
             "plain.test.example: works: Valid certificate",
             "route.test.example: works: Valid certificate",

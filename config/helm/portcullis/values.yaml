@@ -258,6 +258,8 @@ controller:
     # "Fail" rejects all changes of Ingresses while no gateway is available.
     failurePolicy: Ignore
     timeoutSeconds: 10
+    # Also reviews TLS Secrets, so that kubectl warns about a certificate that will be held. It never denies one.
+    secrets: false
     annotations: {}
     namespaceSelector: {}
     objectSelector: {}

@@ -35,6 +35,22 @@ spec:
       annotations:
         summary: "An intermediate certificate in Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} expires before its leaf"
         description: "Clients then reject the chain. Replace it with the current one of the CA."
+    - alert: PortcullisCertificateHeld
+      expr: max by (namespace, exported_namespace, secret_name, reason) (portcullis_certificate_held)
+      for: 5m
+      labels: { severity: critical }
+      annotations:
+        summary: "The renewal of Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} is held ({{ $labels.reason }})"
+        description: "Running pods serve the previous certificate, but a new pod will serve the held one. Run `portcullis problems`."
+    - alert: PortcullisTrustExpires
+      expr: |
+        min by (kind, namespace, exported_namespace, name, subject, issuer) (
+          portcullis_expiry_time_seconds - time() and portcullis_expiry_warning_time_seconds <= time())
+      for: 5m
+      labels: { severity: warning }
+      annotations:
+        summary: "The {{ $labels.kind }} in {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.name }} expires soon or has expired"
+        description: "Clients or backends then fail. For the dates, run `portcullis certs --expiry`."
     - alert: PortcullisCertificateRevoked
       expr: max by (namespace, exported_namespace, secret_name) (portcullis_certificate_replacement_needed{verdict="revoked"})
       labels: { severity: critical }

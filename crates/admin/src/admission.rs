@@ -1,5 +1,5 @@
 //! Validating admission webhook for Ingresses. It denies an Ingress with invalid values or with paths that another
-//! Ingress owns, and returns warnings for other problems.
+//! Ingress owns, and returns warnings for other problems. For TLS Secrets it only returns warnings.
 //!
 //! ```text
 //! API server ──TLS──► service: read, decode ──ReviewRequest──► control loop: judge ──decision──► service

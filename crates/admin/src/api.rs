@@ -11,6 +11,7 @@ use portcullis_telemetry::worker_stats::WorkerStats;
 use serde::Serialize;
 
 use super::certificates::{CertificateJson, served};
+use super::expiry::{OtherJson, others};
 use super::policies::{PoliciesResponse, Summary};
 use super::rfc3339;
 use super::view::{PendingRestart, SettingsStatus, SourceStatus};
@@ -22,11 +23,12 @@ pub fn certificates(state: &AdminState) -> String {
     #[derive(Serialize)]
     struct Answer<'a> {
         certificates: Vec<CertificateJson<'a>>,
+        others: Vec<OtherJson<'a>>,
     }
     let snapshot = state.shared.load();
     let all = served(&snapshot);
     let certificates = all.iter().map(|served| CertificateJson::new(served, &snapshot)).collect();
-    to_json(&Answer { certificates })
+    to_json(&Answer { certificates, others: others(&snapshot) })
 }
 
 /// `/api/v1/policies`.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::{Algorithm, KeyPair};
-use portcullis_certs::map::Certificate;
+use portcullis_certs::lifetime::Dated;
+use portcullis_certs::map::{Certificate, Hold};
 use portcullis_certs::ocsp::{OcspState, OcspStatus};
 use portcullis_certs::revocation::Verdict;
 use portcullis_snapshot::Snapshot;
@@ -21,6 +22,8 @@ pub struct Served {
     pub hosts: Vec<HostPattern>,
     /// It is the default certificate, for clients whose server name has no certificate.
     pub default: bool,
+    /// The reason for which the gate holds its replacement, for any host.
+    pub held: Option<&'static str>,
 }
 
 /// Lists each certificate once: first those without a Secret, then by Secret and algorithm.
@@ -36,6 +39,7 @@ pub fn served(snapshot: &Snapshot) -> Vec<Served> {
             certificate: certificate.clone(),
             hosts: Vec::new(),
             default: false,
+            held: None,
         });
         row.default |= default;
         row.hosts.extend(host);
@@ -58,12 +62,27 @@ pub fn served(snapshot: &Snapshot) -> Vec<Served> {
     }
 
     let mut all: Vec<_> = all.into_values().collect();
+    let held = held(snapshot);
     for served in &mut all {
+        served.held = held.get(&(&served.certificate.secret, served.certificate.pair.digest)).copied();
         served.hosts.sort();
         served.hosts.dedup();
     }
     all.sort_by(|a, b| order(a).cmp(&order(b)));
     all
+}
+
+/// The reasons of holds, by the Secret and the digest of the certificate that stays in use.
+pub fn held(snapshot: &Snapshot) -> HashMap<(&Option<ObjectName>, [u8; 32]), &'static str> {
+    let map = &snapshot.certificates;
+    let listeners = snapshot.gateways.0.values().flat_map(|site| site.listeners.values());
+    let of_names = map.exact.values().chain(map.wildcard.values()).chain([&map.default]);
+    let bindings = of_names.chain(listeners.flat_map(|it| &it.certificates)).flat_map(|it| it.iter());
+    bindings
+        .filter_map(|it| {
+            Some(((&it.certificate.secret, it.certificate.pair.digest), it.hold.and_then(Hold::reason)?))
+        })
+        .collect()
 }
 
 fn order(served: &Served) -> (&Option<ObjectName>, Algorithm, &[u8]) {
@@ -189,6 +208,11 @@ pub struct CertificateJson<'a> {
     not_before: i64,
     #[serde(serialize_with = "rfc3339::seconds")]
     not_after: i64,
+    /// The earliest end of validity in the chain.
+    #[serde(serialize_with = "rfc3339::seconds")]
+    expires: i64,
+    issuer: String,
+    held: Option<&'static str>,
     /// SHA-256 of the leaf certificate, in hex.
     fingerprint: String,
     hosts: &'a [HostPattern],
@@ -199,7 +223,7 @@ pub struct CertificateJson<'a> {
 
 impl<'a> CertificateJson<'a> {
     pub fn new(served: &'a Served, snapshot: &Snapshot) -> Self {
-        let Served { certificate, hosts, default } = served;
+        let Served { certificate, hosts, default, held } = served;
         let pair = &certificate.pair;
         Self {
             names: &pair.names,
@@ -208,6 +232,9 @@ impl<'a> CertificateJson<'a> {
             algorithm: algorithm_name(pair.algorithm),
             not_before: pair.not_before,
             not_after: pair.not_after,
+            expires: pair.accepted_until,
+            issuer: Dated::of_certificate(pair.leaf()).map(|leaf| leaf.issuer).unwrap_or_default(),
+            held: *held,
             fingerprint: pair.fingerprint.iter().map(|byte| format!("{byte:02x}")).collect(),
             hosts,
             default: *default,

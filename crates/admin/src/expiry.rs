@@ -1,10 +1,10 @@
 //! `/api/v1/expiry`: certificates by the time left, with their chains.
 
+use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
-use portcullis_certs::lifetime::expires_soon;
+use portcullis_certs::lifetime::{Dated, expires_soon};
 use portcullis_snapshot::Snapshot;
-use serde::Serialize;
-use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
+use serde::{Serialize, Serializer};
 
 use super::certificates::{CertificateJson, Served, served};
 use super::query::{Query, Rejection, Search};
@@ -20,9 +20,6 @@ pub struct CertificateDetails<'a> {
     #[serde(flatten)]
     certificate: CertificateJson<'a>,
     state: TlsState,
-    /// The earliest end of validity in the chain.
-    #[serde(serialize_with = "rfc3339::seconds")]
-    expires: i64,
     soon: bool,
     chain: Vec<ChainLink>,
 }
@@ -41,7 +38,6 @@ impl<'a> CertificateDetails<'a> {
         Self {
             certificate: CertificateJson::new(served, snapshot),
             state: TlsState::of(&served.certificate, &HostPattern::Any, snapshot, now),
-            expires: pair.accepted_until,
             soon: expires_soon(pair, now),
             chain: pair.certified.cert.iter().filter_map(|der| ChainLink::parse(der)).collect(),
         }
@@ -50,17 +46,49 @@ impl<'a> CertificateDetails<'a> {
 
 impl ChainLink {
     fn parse(der: &[u8]) -> Option<Self> {
-        let (_, certificate) = X509Certificate::from_der(der).ok()?;
-        let short = |name: &X509Name<'_>| {
-            let common = name.iter_common_name().find_map(|common| common.as_str().ok());
-            common.map_or_else(|| name.to_string(), str::to_owned)
-        };
-        Some(Self {
-            subject: short(certificate.subject()),
-            issuer: short(certificate.issuer()),
-            not_after: certificate.validity().not_after.timestamp(),
-        })
+        let Dated { subject, issuer, not_after, .. } = Dated::of_certificate(der)?;
+        Some(Self { subject: subject?, issuer, not_after })
     }
+}
+
+/// A CA certificate, a CRL or a client certificate.
+#[derive(Serialize)]
+pub struct OtherJson<'a> {
+    pub kind: &'static str,
+    #[serde(serialize_with = "display")]
+    pub object: &'a ObjectRef,
+    /// Null for a CRL.
+    pub subject: Option<&'a str>,
+    pub issuer: &'a str,
+    #[serde(serialize_with = "rfc3339::seconds")]
+    not_before: i64,
+    #[serde(serialize_with = "rfc3339::seconds")]
+    pub expires: i64,
+    /// When it is first reported.
+    #[serde(serialize_with = "rfc3339::seconds")]
+    pub warning_from: i64,
+}
+
+fn display<S: Serializer>(object: &ObjectRef, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(object)
+}
+
+/// The first to expire comes first.
+pub fn others(snapshot: &Snapshot) -> Vec<OtherJson<'_>> {
+    let all = snapshot.expiries.iter().flat_map(|(source, items)| {
+        items.iter().map(|item| OtherJson {
+            kind: source.role.name(item),
+            object: &source.object,
+            subject: item.subject.as_deref(),
+            issuer: &item.issuer,
+            not_before: item.not_before,
+            expires: item.not_after,
+            warning_from: item.warning_time(),
+        })
+    });
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|it| (it.expires, it.object, it.kind, it.subject));
+    all
 }
 
 pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
@@ -71,6 +99,8 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
         weeks_soon: [usize; WEEKS],
         rows: usize,
         certificates: Vec<CertificateDetails<'a>>,
+        /// The first ones, whatever the offset.
+        others: Vec<OtherJson<'a>>,
     }
     let (snapshot, search) = (state.shared.load(), query.search());
     let state_of = |served: &Served| TlsState::of(&served.certificate, &HostPattern::Any, &snapshot, now);
@@ -88,7 +118,10 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
     }
     let page = all.iter().skip(query.parse("offset", "a number")?.unwrap_or(0)).take(query.limit()?);
     let certificates = page.map(|served| CertificateDetails::new(served, &snapshot, now)).collect();
-    Ok(to_json(&Answer { weeks, weeks_soon, rows: all.len(), certificates }))
+    let mut others = others(&snapshot);
+    others.retain(|it| search.as_ref().is_none_or(|search| search.finds(it.object)));
+    others.truncate(query.limit()?);
+    Ok(to_json(&Answer { weeks, weeks_soon, rows: all.len(), certificates, others }))
 }
 
 fn matches(Served { certificate, hosts, .. }: &Served, search: &Search) -> bool {

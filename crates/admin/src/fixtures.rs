@@ -101,7 +101,7 @@ impl Gateway {
         let certificate = Arc::new(Certificate { pair, secret, handshakes: Arc::default() });
         self.pairs.push(pem);
         for name in names {
-            let binding = Binding { certificate: certificate.clone(), ingress: None, missing_since: None };
+            let binding = Binding::new(certificate.clone(), None);
             let of_host = Arc::new(HostCertificates::new(binding, []));
             let certificates = &mut self.snapshot.certificates;
             match HostPattern::parse(name).unwrap() {

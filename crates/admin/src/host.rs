@@ -9,7 +9,7 @@ use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_base::names::HostPattern;
 use serde::Serialize;
 
-use super::certificates::Served;
+use super::certificates::{Served, held};
 use super::changes::ChangeJson;
 use super::charts::Charts;
 use super::expiry::CertificateDetails;
@@ -88,6 +88,7 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
     let certificate = verdict.certificate.clone().map(|certificate| Served {
         default: snapshot.certificates.default.iter().any(|it| it.certificate.secret == certificate.secret),
         hosts: vec![host.clone()],
+        held: held(snapshot).get(&(&certificate.secret, certificate.pair.digest)).copied(),
         certificate,
     });
     Ok(to_json(&Answer {

@@ -4,6 +4,7 @@
 //! values come from the configuration, never from clients, so clients cannot add series.
 
 mod endpoints;
+mod expiries;
 mod exposition;
 mod families;
 mod process;
@@ -157,6 +158,7 @@ fn certificates(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
     staples.iter().for_each(|(state, count)| family.add(&[state], count));
     staple_times(out, &all, snapshot, now);
     verdicts(out, &all, &snapshot.certificates);
+    expiries::write(out, &all, snapshot);
 }
 
 fn verdicts(out: &mut Exposition, all: &[Served], map: &CertificateMap) {
@@ -247,7 +249,7 @@ struct Row<'a> {
 }
 
 fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>> {
-    let Served { certificate, hosts, default } = served;
+    let Served { certificate, hosts, default, .. } = served;
     let pair = &certificate.pair;
     let (namespace, secret) = certificate.secret.as_ref().map_or(("", ""), |s| (&*s.namespace, &*s.name));
     let issuer = Issuer::of(pair.leaf());

@@ -17,6 +17,7 @@ pub mod names;
 pub mod outgoing;
 pub mod pem;
 pub mod pod;
+#[cfg(feature = "regex")]
 pub mod regex;
 pub mod shared_map;
 pub mod state_files;

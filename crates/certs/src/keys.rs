@@ -5,10 +5,12 @@
 
 mod chain;
 mod client_keys;
+mod completion;
 mod contents;
 mod encoding;
 mod error;
 mod interned;
+mod lineage;
 mod name;
 mod pem;
 mod private;
@@ -22,16 +24,18 @@ use std::sync::Arc;
 use aws_lc_rs::digest;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::address_of;
-use rustls::sign::CertifiedKey;
-use serde::Serialize;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use rustls::pki_types::CertificateDer;
+use rustls::sign::{CertifiedKey, SigningKey};
+use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use chain::Chain;
 pub use chain::serial;
 pub use client_keys::ClientKeys;
+pub use completion::CaCertificate;
 pub use contents::{FileContents, KeyId};
 pub use error::{GenerateError, KeyPairError, KeyPairWarning, Part, PemProblem};
+pub use lineage::{Lineage, Origin};
 pub(crate) use name::NameId;
 use private::{KeyDer, PrivateKey};
 
@@ -59,6 +63,11 @@ pub struct KeyPair {
     /// Period in which leaf and intermediates are valid, in Unix seconds.
     pub accepted_from: i64,
     pub accepted_until: i64,
+    pub lineage: Lineage,
+    /// Where the next certificate of a chain that may be incomplete can be downloaded. Not validated.
+    pub issuer_url: Option<Box<str>>,
+    /// The leaf names a CRL.
+    pub has_crl: bool,
     /// OCSP responder of the leaf (RFC 5280, section 4.2.2.1): the first `http` or `https` URL, otherwise the first
     /// of any scheme. Not validated.
     pub ocsp_responder: Option<Box<str>>,
@@ -66,6 +75,8 @@ pub struct KeyPair {
     pub must_staple: bool,
     /// The leaf has an extended key usage without `clientAuth`, so servers reject it as a client certificate.
     pub lacks_client_auth: bool,
+    /// The same for `serverAuth`, so clients reject it.
+    pub lacks_server_auth: bool,
     /// Start of the fingerprint of the root, for a certificate of the local CA. Parsing leaves it `None`.
     pub local_root: Option<[u8; 4]>,
     /// SHA-256 of the leaf in DER.
@@ -74,10 +85,8 @@ pub struct KeyPair {
     pub digest: [u8; 32],
     /// Problems that do not prevent the use of the pair.
     pub warnings: Box<[KeyPairWarning]>,
-    /// The leaf's issuer, if the chain does not contain it.
-    missing_issuer: Option<NameId>,
-    /// The encoded private key, which rustls does not return.
-    key: Arc<KeyDer>,
+    /// The encoded private key, which rustls does not return. `None` for a foreign signer.
+    key: Option<Arc<KeyDer>>,
 }
 
 impl KeyPair {
@@ -106,27 +115,57 @@ impl KeyPair {
         // The key is read first, so it meets the syntax errors of a text that has both parts.
         let key = key
             .map_err(|error| if certificates_pem == key_pem { pem::blame(error, key_pem) } else { error })?;
-        let chain = Chain::read(certificates_pem, &key.public, &mut warnings)?;
-        Ok(Self {
+        let ders = chain::decode(certificates_pem, &mut warnings)?;
+        let ders = ders.iter().map(|(line, der)| (*line, der.as_slice()));
+        let chain = Chain::of(ders, &key.public, key.algorithm, &mut warnings)?;
+        Ok(Self::assemble(chain, &key.public, key.signing, Some(key.der), warnings.into()))
+    }
+
+    /// For a key that need not be in memory. If it does not reveal its public key, the first certificate is the leaf.
+    pub fn with_signer(chain: &[CertificateDer<'_>], key: Arc<dyn SigningKey>) -> Result<Self, KeyPairError> {
+        let first = chain.first().ok_or(KeyPairError::CertificateMissing)?;
+        if chain.len() > MAX_CERTIFICATES {
+            return Err(KeyPairError::TooManyCertificates);
+        }
+        let algorithm = private::algorithm_of(&*key).ok_or(KeyPairError::SignerUnsupported)?;
+        let public = key.public_key().as_ref().and_then(private::public_bits);
+        let public = public.or_else(|| completion::public_key_of(first));
+        let public = public.ok_or(KeyPairError::CertificateInvalid { line: 1 })?;
+        let chain =
+            Chain::of((1..).zip(chain.iter().map(AsRef::as_ref)), &public, algorithm, &mut Vec::new())?;
+        Ok(Self::assemble(chain, &public, key, None, Box::default()))
+    }
+
+    fn assemble(
+        chain: Chain,
+        public: &[u8],
+        signing: Arc<dyn SigningKey>,
+        key: Option<Arc<KeyDer>>,
+        warnings: Box<[KeyPairWarning]>,
+    ) -> Self {
+        Self {
             names: chain.names.into(),
             addresses: chain.addresses.into(),
             serial: chain.serial.into(),
-            algorithm: key.algorithm,
+            algorithm: chain.lineage.algorithm,
             not_before: chain.not_before,
             not_after: chain.not_after,
             accepted_from: chain.accepted.0,
             accepted_until: chain.accepted.1,
-            missing_issuer: chain.missing_issuer,
+            lineage: chain.lineage,
+            issuer_url: chain.issuer_url.map(Into::into),
             ocsp_responder: chain.ocsp_responder.map(Into::into),
+            has_crl: chain.has_crl,
             must_staple: chain.must_staple,
             lacks_client_auth: chain.lacks_client_auth,
+            lacks_server_auth: chain.lacks_server_auth,
             local_root: None,
             fingerprint: sha256(chain.certificates.iter().take(1).map(|leaf| leaf.as_ref())),
-            digest: sha256(chain.certificates.iter().map(|c| c.as_ref()).chain([key.public.as_slice()])),
-            warnings: warnings.into(),
-            certified: Arc::new(CertifiedKey::new(chain.certificates, key.signing)),
-            key: key.der,
-        })
+            digest: sha256(chain.certificates.iter().map(|c| c.as_ref()).chain([public])),
+            warnings,
+            certified: Arc::new(CertifiedKey::new(chain.certificates, signing)),
+            key,
+        }
     }
 
     /// Generates the self-signed default certificate: P-256, valid for 365 days. Dashboards for ingress-nginx look
@@ -150,15 +189,6 @@ impl KeyPair {
     /// Whether leaf and intermediates are valid at `now`, in Unix seconds.
     pub fn is_accepted_at(&self, now: i64) -> bool {
         (self.accepted_from..=self.accepted_until).contains(&now)
-    }
-
-    /// Whether the chain lacks the leaf's issuer although `before` contained it. Most clients then cannot verify the
-    /// leaf.
-    pub fn lacks_issuer_of(&self, before: &Self) -> bool {
-        let Some(issuer) = &self.missing_issuer else { return false };
-        before.certified.cert.iter().skip(1).any(|der| {
-            X509Certificate::from_der(der).is_ok_and(|(_, known)| NameId::of(known.subject()) == *issuer)
-        })
     }
 
     /// Whether the certificate is valid for `host`. A wildcard host requires the same wildcard name; rules without a
@@ -186,7 +216,8 @@ impl KeyPair {
     /// Chain and private key in PEM for the next generation. The caller must wipe it.
     pub fn to_pem(&self) -> String {
         let certificates = self.certified.cert.iter().map(|der| ("CERTIFICATE", der.as_ref()));
-        let blocks = || certificates.clone().chain([(self.key.label, self.key.der.as_slice())]);
+        let blocks =
+            || certificates.clone().chain(self.key.iter().map(|key| (key.label, key.der.as_slice())));
         // Allocated in its final size, because growing would leave copies that are not wiped.
         let length = blocks().map(|(label, der)| portcullis_base::pem::encoded_length(label, der)).sum();
         let mut text = String::with_capacity(length);
@@ -214,7 +245,7 @@ impl fmt::Debug for KeyPair {
 }
 
 /// Key type of a certificate, in order of preference. A host may have one certificate of each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Algorithm {
     // First, because every client that supports ML-DSA also supports the others.
     MlDsa44,
@@ -225,6 +256,18 @@ pub enum Algorithm {
     EcdsaP521,
     Ed25519,
     Rsa,
+}
+
+impl Algorithm {
+    /// Equal for the curves of ECDSA and for the parameter sets of ML-DSA. Lower is preferred.
+    pub fn family(self) -> u8 {
+        match self {
+            Self::MlDsa44 | Self::MlDsa65 | Self::MlDsa87 => 0,
+            Self::EcdsaP256 | Self::EcdsaP384 | Self::EcdsaP521 => 1,
+            Self::Ed25519 => 2,
+            Self::Rsa => 3,
+        }
+    }
 }
 
 /// Hashes all parts together. That is unambiguous, because DER contains its length.

@@ -4,7 +4,8 @@
 mod resolver;
 
 pub use resolver::Resolver;
-pub use resolver::error::Error;
+pub use resolver::error::{Error, ErrorKind};
+pub use resolver::gate::{Gate, Renewal};
 pub use resolver::key_pair::KeyPair;
 pub use resolver::settings::OcspSettings;
 pub use resolver::status::OcspStatus;
@@ -16,6 +17,8 @@ pub mod crypto;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod fuzz;
+#[doc(hidden)]
+pub mod gate;
 #[doc(hidden)]
 pub mod keys;
 #[doc(hidden)]

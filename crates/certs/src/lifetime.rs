@@ -1,6 +1,10 @@
 //! The threshold at which warnings, the admin page and the CLI report that a certificate expires soon. The alert
 //! `PortcullisCertificateExpires` repeats it in PromQL.
 
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate, X509Name};
+
 use crate::keys::KeyPair;
 
 /// In seconds. Without this limit, a certificate for ten years would be reported for years.
@@ -20,6 +24,52 @@ pub fn warning_time(pair: &KeyPair) -> i64 {
 /// `false` after the expiry.
 pub fn expires_soon(pair: &KeyPair, now: i64) -> bool {
     (warning_time(pair)..=pair.accepted_until).contains(&now)
+}
+
+/// A certificate or a revocation list, by its common names and its period in Unix seconds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Dated {
+    /// `None` for a list.
+    pub subject: Option<String>,
+    pub issuer: String,
+    pub not_before: i64,
+    pub not_after: i64,
+}
+
+impl Dated {
+    pub fn of_certificate(der: &[u8]) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(der).ok()?;
+        Some(Self {
+            subject: Some(short(certificate.subject())),
+            issuer: short(certificate.issuer()),
+            not_before: certificate.validity().not_before.timestamp(),
+            not_after: certificate.validity().not_after.timestamp(),
+        })
+    }
+
+    /// Skips what it cannot read, and lists without an end.
+    pub fn all_of(certificates_pem: &[u8], lists_pem: &[u8]) -> Vec<Self> {
+        let of_list = |der: CertificateRevocationListDer<'_>| {
+            let (_, list) = CertificateRevocationList::from_der(&der).ok()?;
+            let (not_before, not_after) = (list.last_update().timestamp(), list.next_update()?.timestamp());
+            Some(Self { subject: None, issuer: short(list.issuer()), not_before, not_after })
+        };
+        let certificates = CertificateDer::pem_slice_iter(certificates_pem).map_while(Result::ok);
+        let lists = CertificateRevocationListDer::pem_slice_iter(lists_pem).map_while(Result::ok);
+        certificates.filter_map(|der| Self::of_certificate(&der)).chain(lists.filter_map(of_list)).collect()
+    }
+
+    /// Start of the warning period. CAs renew their lists later than clients renew certificates.
+    pub fn warning_time(&self) -> i64 {
+        let period = warning_period(self.not_before, self.not_after);
+        self.not_after.saturating_sub(if self.subject.is_some() { period } else { period / 2 })
+    }
+}
+
+fn short(name: &X509Name<'_>) -> String {
+    const MAX_LENGTH: usize = 128;
+    let common = name.iter_common_name().find_map(|common| common.as_str().ok());
+    common.map_or_else(|| name.to_string(), str::to_owned).chars().take(MAX_LENGTH).collect()
 }
 
 #[cfg(test)]

@@ -101,10 +101,32 @@ impl CertificateMap {
 
     #[cold]
     fn wider(&self, sni: &str, client: ClientKeys) -> Option<&Binding> {
-        let wildcard = parent_of(sni).and_then(|parent| self.wildcard.get(parent));
-        let bindings = wildcard.into_iter().chain([&self.default]).flat_map(|wider| wider.iter());
-        let covering = bindings.filter(|it| it.certificate.pair.names.iter().any(|name| name.matches(sni)));
-        select(covering, |binding| &binding.certificate.pair, client)
+        select(self.covering(sni), |binding| &binding.certificate.pair, client)
+    }
+
+    /// `chosen`, unless it is not valid at `now` and another certificate for `sni` is. With `only_common`, those of
+    /// Ingresses do not count.
+    #[inline]
+    pub fn or_valid<'a>(
+        &'a self,
+        chosen: &'a Arc<Certificate>,
+        (sni, client): (Option<&str>, ClientKeys),
+        only_common: bool,
+        now: i64,
+    ) -> &'a Arc<Certificate> {
+        let Some(sni) = sni.filter(|_| !chosen.pair.is_accepted_at(now)) else { return chosen };
+        let is_usable = |it: &&Binding| {
+            let Certificate { pair, secret, .. } = &*it.certificate;
+            secret.is_some() && pair.is_accepted_at(now) && !(only_common && it.ingress.is_some())
+        };
+        let valid = select(self.covering(sni).filter(is_usable), |it| &it.certificate.pair, client);
+        valid.map_or(chosen, |binding| &binding.certificate)
+    }
+
+    /// The certificates that cover `sni`, among those of its name, its wildcard and the default.
+    fn covering<'a>(&'a self, sni: &str) -> impl Iterator<Item = &'a Binding> {
+        let all = find(&self.exact, &self.wildcard, sni).chain([&self.default]).flat_map(|it| it.iter());
+        all.filter(move |it| it.certificate.pair.names.iter().any(|name| name.matches(sni)))
     }
 
     /// `None` if the certificate names no responder.
@@ -206,6 +228,10 @@ impl HostCertificates {
             && self.awaited.iter().zip(&other.awaited).all(|(a, b)| a.is_same(b))
     }
 
+    pub fn first(&self) -> &Binding {
+        &self.preferred
+    }
+
     /// In order of preference.
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = &Binding> {
@@ -222,18 +248,59 @@ pub struct Binding {
     pub ingress: Option<ObjectName>,
     /// When its Secret was deleted, in seconds since the Unix epoch.
     pub missing_since: Option<i64>,
+    pub hold: Option<Hold>,
+}
+
+/// Why a certificate stays in use although its source offers another one, or none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// The reason of the diagnostic about its replacement.
+    Replacement(&'static str),
+    /// Its file is unreadable or invalid.
+    Unreadable,
+    /// Its replacement is in use, but lacks this name.
+    NameLost,
+    /// The name has moved to an issuer that has no certificate for it yet.
+    Moving,
+}
+
+impl Hold {
+    /// `None` if nothing is wrong.
+    pub fn reason(self) -> Option<&'static str> {
+        match self {
+            Self::Replacement(reason) => Some(reason),
+            Self::Unreadable => Some("Unreadable"),
+            Self::NameLost => Some("HostMismatch"),
+            Self::Moving => None,
+        }
+    }
 }
 
 impl Binding {
+    pub fn new(certificate: Arc<Certificate>, ingress: Option<ObjectName>) -> Self {
+        Self { certificate, ingress, missing_since: None, hold: None }
+    }
+
+    /// Whether nothing refers to it for this name any more.
+    pub fn is_leftover(&self) -> bool {
+        matches!(self.hold, Some(Hold::NameLost | Hold::Moving))
+    }
+
+    #[must_use]
+    pub fn held(self, hold: Hold) -> Self {
+        Self { hold: Some(hold), ..self }
+    }
+
     /// Compares the certificate by pointer.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.certificate, &other.certificate)
             && self.ingress == other.ingress
             && self.missing_since == other.missing_since
+            && self.hold == other.hold
     }
 }
 
-/// A new certificate that waits for its first staple. Meanwhile, the previous one is served.
+/// A new certificate that waits for its status or its issuer. Meanwhile, the previous one is served.
 #[derive(Clone, Debug)]
 pub struct Awaited {
     pub certificate: Arc<Certificate>,

@@ -3,6 +3,7 @@
 //! Writers change the [`Inventory`] under a lock and publish a copy of its [`Table`], which handshakes read.
 
 pub mod error;
+pub mod gate;
 mod inventory;
 pub mod key_pair;
 pub mod settings;
@@ -22,13 +23,15 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::sync::mpsc;
 
+use self::error::Error;
+use self::gate::{Gate, Renewal};
 use self::inventory::Inventory;
 use self::key_pair::KeyPair;
 use self::settings::OcspSettings;
 use self::status::OcspStatus;
 use self::table::Table;
 use crate::keys::ClientKeys;
-use crate::stapler::{self, Environment, OcspMetrics, StapleEvent};
+use crate::stapler::{self, Environment, StapleEvent};
 
 /// Maximum number of OCSP results that are published at once.
 const EVENTS: usize = 256;
@@ -45,7 +48,7 @@ const TLS13_SUITES: RangeInclusive<u16> = 0x1301..=0x1305;
 /// # Selection
 ///
 /// 1. The server name (SNI) selects the certificates with exactly that name or with a wildcard for its first label,
-///    otherwise the default. Case and a trailing dot are ignored. Without a default, the handshake fails.
+///    otherwise that of the [fallback](Self::set_fallback), or the default. Case and a trailing dot are ignored. Without a default, the handshake fails.
 /// 2. Of these, only certificates whose key the client supports are considered.
 /// 3. A certificate that is valid now precedes one that is expired or not yet valid. The latter is served if there is
 ///    no other, so that the client can report the cause.
@@ -123,6 +126,40 @@ impl Resolver {
         self.change(|inventory| inventory.replace(old, new, clock::now()))
     }
 
+    /// Replaces `old` with `new`, also as the default, if that passes the `gate`. Anything may replace a certificate that
+    /// OCSP reports as revoked.
+    ///
+    /// # Errors
+    ///
+    /// Clients would reject `new`, and `old` stays in use. Call it again before `old` expires, or use
+    /// [`replace`](Self::replace) if the change is intended.
+    ///
+    /// ```
+    /// # use portcullis_certs::{ErrorKind, Gate, KeyPair, Resolver};
+    /// # let issue = |names: &[&str]| {
+    /// #     let it = rcgen::generate_simple_self_signed(names.iter().map(|it| it.to_string()).collect::<Vec<_>>());
+    /// #     it.map(|it| KeyPair::parse(it.cert.pem(), it.signing_key.serialize_pem())).unwrap().unwrap()
+    /// # };
+    /// let resolver = Resolver::without_default();
+    /// let old = issue(&["example.com", "www.example.com"]);
+    /// resolver.insert(old.clone());
+    ///
+    /// let error = resolver.renew(Gate::new(), &old, issue(&["example.com"])).unwrap_err();
+    /// assert_eq!(error.kind(), ErrorKind::NameMissing);
+    /// assert_eq!(resolver.key_pairs(), [old]);
+    /// ```
+    pub fn renew(&self, gate: Gate, old: &KeyPair, new: KeyPair) -> Result<Renewal, Error> {
+        let renewal = gate.check_with(old, new, |pair| self.lock().is_revoked(pair))?;
+        self.change(|inventory| inventory.renew(old, &renewal.pair, clock::now()));
+        Ok(renewal)
+    }
+
+    /// Sets the resolver for server names without a certificate, and for clients that send none. If it returns nothing,
+    /// the default is served. Its certificates are neither checked nor stapled.
+    pub fn set_fallback(&self, fallback: Option<Arc<dyn ResolvesServerCert>>) {
+        self.change(|inventory| inventory.set_fallback(fallback));
+    }
+
     /// Replaces all certificates except the default in one step, for example after a folder was read again.
     ///
     /// Certificates that the resolver already has keep their staples. `pairs` count as inserted in the order in which
@@ -188,8 +225,10 @@ impl Resolver {
                     });
                 }
             };
-            let environment = Environment::system(OcspMetrics::default());
-            tokio::join!(stapler::run(environment, None, settings.into_inner(), updates, sender), publish);
+            tokio::join!(
+                stapler::run(Environment::system(), None, settings.into_inner(), updates, sender),
+                publish
+            );
         }
     }
 
@@ -228,7 +267,12 @@ impl ResolvesServerCert for Resolver {
         if !hello.cipher_suites().iter().any(|suite| TLS13_SUITES.contains(&u16::from(*suite))) {
             client = client.on_curves(hello.named_groups());
         }
-        self.table.load().resolve(sni.as_deref(), client, clock::seconds()).cloned()
+        let table = self.table.load();
+        let own = table.resolve(sni.as_deref(), client, clock::seconds()).cloned();
+        match table.fallback_for(sni.as_deref()) {
+            Some(fallback) => fallback.resolve(hello).or(own),
+            None => own,
+        }
     }
 }
 

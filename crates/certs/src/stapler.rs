@@ -19,14 +19,12 @@ use crate::ocsp::status::Withdrawal;
 pub mod cache;
 mod entry;
 pub mod fetch;
-pub mod metrics;
-mod queue;
+pub mod queue;
 pub mod settings;
 mod task;
 
 pub use cache::Cache;
 pub use fetch::{Fetch, HttpFetch};
-pub use metrics::OcspMetrics;
 pub use settings::OcspSettings;
 
 /// A certificate that needs a staple. Fingerprints must be unique.
@@ -79,16 +77,19 @@ pub struct Environment {
     /// Random number in `0.0..1.0` for jitter.
     pub chance: Box<dyn FnMut() -> f64 + Send + Sync>,
     pub fetch: Arc<dyn Fetch>,
-    pub metrics: OcspMetrics,
+    pub observe: Observer,
 }
 
+/// Receives the result of each attempt, as a label, and its duration.
+pub type Observer = Box<dyn Fn(&'static str, Duration) + Send + Sync>;
+
 impl Environment {
-    pub fn system(metrics: OcspMetrics) -> Self {
+    pub fn system() -> Self {
         Self {
             now: Box::new(clock::since_epoch),
             chance: Box::new(random_fraction),
             fetch: Arc::new(HttpFetch::new()),
-            metrics,
+            observe: Box::new(|_, _| {}),
         }
     }
 }

@@ -5,10 +5,12 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use portcullis_certs::{Error, KeyPair, OcspSettings, OcspStatus, Resolver};
+use portcullis_certs::{Error, ErrorKind, Gate, KeyPair, OcspSettings, OcspStatus, Renewal, Resolver};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::ResolvesServerCert;
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -109,4 +111,42 @@ fn errors_say_what_is_wrong() {
     let settings = OcspSettings::default().timeout(Duration::from_secs(1));
     let error: Error = settings.allowed_cidrs(["10.0.0.0/8", "intranet"]).unwrap_err();
     assert!(error.to_string().contains("\"intranet\" is not a network"), "{error}");
+}
+
+#[test]
+fn a_pair_comes_from_the_types_of_rustls_and_errors_have_a_kind() {
+    let [(chain, key), (_, other)] = ["a.test", "b.test"].map(pem);
+    let expected = KeyPair::parse(&chain, &key).unwrap();
+    let [key, other] = [key, other].map(|text| PrivateKeyDer::from_pem_slice(text.as_bytes()).unwrap());
+    let signer = |key| aws_lc_rs::sign::any_supported_type(key).unwrap();
+    assert_eq!(KeyPair::from_der(expected.chain(), &key).unwrap(), expected);
+    assert_eq!(KeyPair::from_signing_key(expected.chain(), signer(&key)).unwrap(), expected);
+    assert_eq!(
+        KeyPair::try_from(CertifiedKey::new(expected.chain().to_vec(), signer(&key))).unwrap(),
+        expected
+    );
+    let kinds = [
+        KeyPair::from_der(expected.chain(), &other),
+        KeyPair::from_signing_key(expected.chain(), signer(&other)),
+        KeyPair::from_signing_key(&[], signer(&key)),
+        KeyPair::parse(&chain, ""),
+    ];
+    let expected = [
+        ErrorKind::KeyMismatch,
+        ErrorKind::KeyMismatch,
+        ErrorKind::InvalidCertificate,
+        ErrorKind::InvalidKey,
+    ];
+    assert_eq!(kinds.map(|it| it.unwrap_err().kind()), expected);
+}
+
+#[test]
+fn a_renewal_passes_a_gate() {
+    let (old, resolver) = (pair("a.test"), Resolver::without_default());
+    resolver.set_fallback(Some(Resolver::without_default()));
+    resolver.insert(old.clone());
+    assert_eq!(Gate::strict().check(&old, pair("b.test")).unwrap_err().kind(), ErrorKind::NameMissing);
+    let Renewal { pair, warning, .. } = resolver.renew(Gate::new(), &old, pair("a.test")).unwrap();
+    assert!(warning.is_none() && pair != old);
+    assert_eq!(resolver.key_pairs(), [pair]);
 }

@@ -1,11 +1,15 @@
 //! Selection of the certificate for each host: from `spec.tls` of its route sets, otherwise from PEM files.
 //!
 //! Pure functions; for unchanged input they return the previous `Arc`. A host never loses a working certificate
-//! because of a new problem, such as an invalid, expired or missing Secret or a younger Ingress. Only deleting the
+//! because of a new problem, such as a missing Secret, a renewal that the [`Gate`] holds, or a younger Ingress. Only deleting the
 //! Secret removes it, after a grace period.
 
 mod claims;
+pub mod doubts;
 mod entries;
+pub(crate) mod gate;
+pub(crate) mod leftovers;
+mod preview;
 #[cfg(test)]
 mod tests;
 mod validity;
@@ -18,18 +22,18 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, HostCertificates};
-use portcullis_store::Store;
+use portcullis_certs::map::{Binding, CertificateMap, HostCertificates};
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
 
 use claims::{Claim, Claimant, Resolver};
 pub use entries::TlsEntries;
+pub use gate::Gate;
+pub use preview::preview;
 pub(crate) use validity::{date, validity_at};
-pub use waits::StapleWaits;
 
-#[derive(Debug)]
-pub struct HostOutcome {
+#[derive(Debug, Default)]
+pub struct Outcome {
     /// `None` if the host has no certificate of its own. Clients then get that of a wildcard, or the default one.
     pub certificates: Option<Arc<HostCertificates>>,
     pub diagnostics: Vec<Diagnostic>,
@@ -48,85 +52,93 @@ pub struct DefaultOutcome {
 ///
 /// `sets` are the relevant route sets, the oldest first. The oldest one with a valid certificate wins; if there is
 /// none, the oldest one with an expired or not yet valid certificate. PEM files are used only if no Ingress provides a
-/// certificate. `grace` is how many seconds the certificate of a deleted Secret stays in use, `waits` how long a new
-/// certificate waits for its first staple. `previous` is the last result, which is used as a fallback.
+/// valid certificate. `previous` is the last result, and `served` has those of the other names.
 pub fn compile_host_certificates(
-    store: &Store,
+    gate: &Gate<'_>,
     host: &HostPattern,
     (sets, entries): (&[&Arc<RouteSet>], &mut TlsEntries),
     previous: Option<&Arc<HostCertificates>>,
-    grace: i64,
-    waits: StapleWaits,
-    now: i64,
-) -> HostOutcome {
+    served: &CertificateMap,
+) -> Outcome {
     if *host == HostPattern::Any {
-        return HostOutcome { certificates: None, diagnostics: Vec::new(), recheck_at: None };
+        return Outcome::default();
     }
-    let mut outcome_after = |previous| {
-        let resolver = Resolver::new(store, Some(host), previous, Some(grace), waits, now);
-        outcome_of(store, host, sets, entries, resolver)
-    };
+    let mut outcome_after =
+        |previous| outcome_of(host, sets, entries, served, Resolver::new(gate, Some(host), previous));
     let outcome = outcome_after(previous);
     let lost = previous.is_some_and(|previous| previous.iter().any(|before| !has_secret(&outcome, before)));
     // Compile again without the certificate that was replaced, so that diagnostics do not depend on it.
     if lost { outcome_after(outcome.certificates.as_ref()) } else { outcome }
 }
 
-fn has_secret(outcome: &HostOutcome, binding: &Binding) -> bool {
+fn has_secret(outcome: &Outcome, binding: &Binding) -> bool {
     let mut left = outcome.certificates.iter().flat_map(|certificates| certificates.iter());
     left.any(|left| left.certificate.secret == binding.certificate.secret)
 }
 
 fn outcome_of(
-    store: &Store,
     host: &HostPattern,
     sets: &[&Arc<RouteSet>],
     entries: &mut TlsEntries,
+    served: &CertificateMap,
     mut resolver: Resolver<'_>,
-) -> HostOutcome {
-    let now = resolver.now;
+) -> Outcome {
+    let now = resolver.gate.now;
     let offers: Vec<_> = sets.iter().map(|set| offer_of(set, host, entries, &mut resolver)).collect();
-
-    let bindings = match winner(&offers, now) {
-        Some(winner) => {
-            report_conflicts(&offers, winner, host, &mut resolver.diagnostics);
-            report_duplicates(winner, host, now, &mut resolver.diagnostics);
-            if winner.wants_default {
-                // A PEM file for exactly this host takes precedence over the default certificate.
-                pem_pairs(store, host, &mut resolver)
-            } else {
-                [winner.bindings.clone(), for_older_clients(winner, host, entries, &mut resolver)].concat()
-            }
-        }
-        None => {
-            let bindings = pem_pairs(store, host, &mut resolver);
-            if bindings.is_empty() {
-                report_unmatched(&offers, host, &mut resolver.diagnostics);
-            }
-            bindings
-        }
-    };
+    let winner = winner(&offers, now);
+    let mut bindings = Vec::new();
+    if let Some(winner) = winner {
+        report_conflicts(&offers, winner, host, &mut resolver.diagnostics);
+        report_duplicates(winner, host, now, &mut resolver.diagnostics);
+    }
+    if let Some(winner) = winner.filter(|winner| !winner.wants_default) {
+        bindings =
+            [winner.bindings.clone(), for_older_clients(winner, host, entries, &mut resolver)].concat();
+    }
+    // A PEM file for exactly this host takes precedence over the default certificate, and over an expired one.
+    if !bindings.iter().any(|binding| resolver.is_valid(binding)) {
+        bindings.extend(pem_pairs(host, &mut resolver));
+    }
+    if bindings.is_empty() {
+        bindings = leftovers::keep(&mut resolver, host, winner.map(|winner| winner.set), served);
+    }
+    if bindings.is_empty() && winner.is_none() {
+        report_unmatched(&offers, host, &mut resolver.diagnostics);
+    }
     let mut bindings = bindings.into_iter();
     let certificates = bindings.next().map(|first| resolver.settle(first, bindings));
-    HostOutcome { certificates, diagnostics: resolver.diagnostics, recheck_at: resolver.recheck_at }
+    Outcome { certificates, diagnostics: resolver.diagnostics, recheck_at: resolver.recheck_at }
 }
 
-/// Selects the default certificate: that of the Secret `default`, otherwise `generated`. A certificate from the Secret
-/// stays in use until there is a better one.
+/// Selects the default certificate: that of the setting, otherwise `generated`. A certificate from a Secret stays in use
+/// until there is a better one.
 pub fn compile_default_certificate(
-    store: &Store,
-    default: Option<&ObjectName>,
+    gate: &Gate<'_>,
     generated: &Arc<KeyPair>,
     previous: Option<&Arc<HostCertificates>>,
-    waits: StapleWaits,
-    now: i64,
 ) -> DefaultOutcome {
-    let mut resolver = Resolver::new(store, None, previous, None, waits, now);
-    let claim = default.map(|secret| Claim { claimant: Claimant::Default, secret: Some(secret.clone()) });
+    let mut resolver = Resolver::new(gate, None, previous);
+    let secret = gate.settings.default_ssl_certificate.clone();
+    let claim = secret.is_some().then_some(Claim { claimant: Claimant::Default, secret });
     let mut bindings = claim.map(|claim| resolver.resolve(&claim)).unwrap_or_default().into_iter();
     let first = bindings.next().unwrap_or_else(|| resolver.generated(generated));
     let certificates = resolver.settle(first, bindings);
     DefaultOutcome { certificates, diagnostics: resolver.diagnostics, recheck_at: resolver.recheck_at }
+}
+
+/// Like the default certificate, for one reference of a listener. The diagnostics are only those about `secret` as a
+/// replacement of `previous`.
+pub(crate) fn compile_reference(
+    gate: &Gate<'_>,
+    secret: &ObjectName,
+    previous: Option<&Arc<HostCertificates>>,
+) -> Outcome {
+    let mut resolver = Resolver::new(gate, None, previous);
+    let claim = Claim { claimant: Claimant::Default, secret: Some(secret.clone()) };
+    let mut bindings = resolver.resolve(&claim).into_iter();
+    let diagnostics = std::mem::take(&mut resolver.diagnostics);
+    let certificates = bindings.next().map(|first| resolver.settle(first, bindings));
+    Outcome { certificates, diagnostics, recheck_at: resolver.recheck_at }
 }
 
 /// Certificates of one route set for the host.
@@ -145,7 +157,7 @@ impl Offer<'_> {
     }
 }
 
-/// Entries with exactly this host take precedence. Without a certificate from them, all entries whose certificate
+/// Entries with exactly this host take precedence. Without a valid certificate from them, all entries whose certificate
 /// covers the host are used.
 fn offer_of<'a>(
     set: &'a Arc<RouteSet>,
@@ -158,15 +170,15 @@ fn offer_of<'a>(
 
     let mut bindings: Vec<_> = textual.iter().flat_map(|claim| resolver.resolve(claim)).collect();
     let mut unmatched = textual.is_empty() && !wants_default;
-    if bindings.is_empty() && !wants_default {
+    if !wants_default && !bindings.iter().any(|binding| resolver.is_valid(binding)) {
         let fitting = |entry: &TlsBinding| {
             claim_of(set, entry).filter(|claim| resolver.fits(claim, entry.implies(host)))
         };
-        let candidates = entries.candidates(resolver.store, set, host, resolver.previous);
+        let candidates = entries.candidates(resolver.gate.store, set, host, resolver.previous);
         let fitting: Vec<_> =
             candidates.into_iter().filter(|entry| !entry.names(host)).filter_map(fitting).collect();
         unmatched &= fitting.is_empty();
-        bindings = fitting.iter().flat_map(|claim| resolver.resolve(claim)).collect();
+        bindings.extend(fitting.iter().flat_map(|claim| resolver.resolve(claim)));
     }
     Offer { set, bindings, wants_default, unmatched }
 }
@@ -179,11 +191,11 @@ fn for_older_clients(
     entries: &mut TlsEntries,
     resolver: &mut Resolver<'_>,
 ) -> Vec<Binding> {
-    if offer.set.tls.len() == 1 || !offer.is_valid(resolver.now) {
+    if offer.set.tls.len() == 1 || !offer.is_valid(resolver.gate.now) {
         return Vec::new();
     }
     let last = offer.bindings.iter().map(|binding| binding.certificate.pair.algorithm).max();
-    let candidates = entries.candidates(resolver.store, offer.set, host, resolver.previous);
+    let candidates = entries.candidates(resolver.gate.store, offer.set, host, resolver.previous);
     let others = candidates.into_iter().filter(|entry| !entry.names(host));
     let claims = others.filter_map(|entry| claim_of(offer.set, entry));
     let claims: Vec<_> = claims.filter(|claim| resolver.algorithm_for(claim, host) > last).collect();
@@ -275,23 +287,18 @@ fn report_unmatched(offers: &[Offer<'_>], host: &HostPattern, diagnostics: &mut 
 }
 
 /// PEM files with this host among their DNS names: valid ones first, then sorted by name.
-fn pem_pairs(store: &Store, host: &HostPattern, resolver: &mut Resolver<'_>) -> Vec<Binding> {
-    let present = store.pem_pairs_of(host).map(|secret| secret.metadata.name.clone());
+fn pem_pairs(host: &HostPattern, resolver: &mut Resolver<'_>) -> Vec<Binding> {
+    let present = resolver.gate.store.pem_pairs_of(host).map(|secret| secret.metadata.name.clone());
     // Deleted and unreadable files are no longer in the index.
     let before = resolver.previous_pem_pairs();
     let secrets: BTreeSet<_> = present.chain(before).collect();
 
-    let (mut bindings, mut overwritten) = (Vec::new(), Vec::new());
+    let mut bindings = Vec::new();
     for secret in secrets {
         let claim = Claim { claimant: Claimant::PemPair, secret: Some(secret) };
         if resolver.fits(&claim, true) {
             bindings.extend(resolver.resolve(&claim));
-        } else {
-            overwritten.push(claim);
         }
-    }
-    if bindings.is_empty() && !overwritten.is_empty() && depends_on_own_pair(store, host) {
-        bindings.extend(overwritten.iter().flat_map(|claim| resolver.keep_overwritten(claim)));
     }
     bindings.sort_by_key(|b| (!resolver.is_valid(b), b.missing_since.is_some()));
     for (winner, loser) in duplicates(&bindings.iter().collect::<Vec<_>>()) {
@@ -304,21 +311,4 @@ fn pem_pairs(store: &Store, host: &HostPattern, resolver: &mut Resolver<'_>) -> 
         ));
     }
     bindings
-}
-
-/// Whether a host with routes would get the default certificate without a PEM file for exactly `pattern`.
-fn depends_on_own_pair(store: &Store, pattern: &HostPattern) -> bool {
-    let has_routes = |host: &HostPattern| !store.routes_for(host).is_empty();
-    let has_pair = |host: &HostPattern| store.pem_pairs_of(host).next().is_some();
-    match pattern {
-        HostPattern::Exact(_) => {
-            let wildcard = pattern.wildcard();
-            (has_routes(pattern) || wildcard.as_ref().is_some_and(has_routes))
-                && !wildcard.as_ref().is_some_and(has_pair)
-        }
-        HostPattern::Wildcard(_) | HostPattern::Any => {
-            let is_covered = |host: &&HostPattern| host.wildcard().as_ref() == Some(pattern);
-            has_routes(pattern) || store.hosts().iter().filter(is_covered).any(|host| !has_pair(host))
-        }
-    }
 }

@@ -20,8 +20,11 @@ mod conditions;
 mod conflicts;
 mod fan_out;
 pub mod features;
+mod hostnames;
 mod hosts;
 mod last_good;
+mod listener_certificates;
+mod listener_id;
 mod listeners;
 mod occupancy;
 mod parents;
@@ -46,10 +49,12 @@ use portcullis_base::names::kind::Kind;
 use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_store::{Changes, Store};
 
+use super::certificates::Gate;
 use super::classes::Classes;
 use super::report::Subject;
 use super::staples::StapleChanges;
 use super::{Compiled, Scope};
+use listener_certificates::{Inherited, ListenerCertificates};
 use occupancy::Occupancy;
 #[cfg(test)]
 pub(crate) use parents::CHECKED;
@@ -61,13 +66,13 @@ impl Compiled {
     /// Must be called after clusters and the hosts of Ingresses are compiled. Returns the hosts that it compiled.
     pub(super) fn compile_gateways(
         &mut self,
-        store: &Store,
+        gate: &Gate<'_>,
         classes: &Classes<'_>,
         changes: &Changes,
         scope: &Scope,
         staples: &mut StapleChanges,
-        now: i64,
     ) -> BTreeSet<HostPattern> {
+        let (store, now) = (gate.store, gate.now);
         let mut dirty = self.changed_by(changes, scope, now);
         // TCP and UDP services compete with listeners for ports.
         let checks_listeners = scope.gateways || scope.streams || changes.gateways;
@@ -76,17 +81,17 @@ impl Compiled {
             return dirty.hosts;
         }
         let before = self.gateways.parents.clone();
-        let check_sets = || self.gateways.check_sets(store, &self.snapshot, &changes.listener_sets);
+        let check_sets = || self.gateways.check_sets(gate, &self.snapshot, &changes.listener_sets);
         if let Some(sets) = (!checks_listeners).then(check_sets).flatten() {
-            self.check_listener_certificates(store, &dirty);
+            self.check_listener_certificates(gate, &dirty);
             let changed = self.replace_parents(store, sets, false, &mut dirty);
             self.gateways.update_index(&before, &changed);
             self.gateways.track_cessions(&before, &changed, &mut dirty);
         } else {
-            self.check_listeners(store, scope.gateways, &mut dirty);
+            self.check_listeners(gate, scope.gateways, &mut dirty);
             self.update_class_status(store);
         }
-        dirty.parents.iter().for_each(|key| self.gateways.track_last_good(key));
+        dirty.parents.iter().for_each(|key| self.track_certificates(key));
         let added = self.gateways.attach_routes(store, &mut dirty);
         self.compile_gateway_hosts(store, classes, added, &mut dirty, now);
         self.update_sites(store, &before, staples, &mut dirty);
@@ -96,7 +101,7 @@ impl Compiled {
     }
 
     fn changed_by(&self, changes: &Changes, scope: &Scope, now: i64) -> Dirty {
-        let mut dirty = Dirty::default();
+        let mut dirty = Dirty { parents: scope.parents.iter().cloned().collect(), ..Dirty::default() };
         for key in &changes.gateway_objects {
             match key.0 {
                 Kind::Gateway | Kind::ListenerSet => _ = dirty.parents.insert(key.clone()),
@@ -121,15 +126,15 @@ impl Compiled {
     }
 
     /// Listeners of different objects can conflict, so all are checked together.
-    fn check_listeners(&mut self, store: &Store, all_routes: bool, dirty: &mut Dirty) {
+    fn check_listeners(&mut self, gate: &Gate<'_>, all_routes: bool, dirty: &mut Dirty) {
         let inherited = std::mem::take(&mut self.gateways.inherited);
-        let checked = parents::check_all(store, &self.snapshot, &self.gateways.parents, &inherited);
+        let checked = parents::check_all(gate, &self.snapshot, &self.gateways.parents, &inherited);
         self.gateways.occupancy = Occupancy::of(checked.values()).into();
         let before = self.gateways.parents.clone();
         let removed = before.keys().filter(|key| !checked.contains_key(key));
         let mut all: Vec<_> = removed.map(|key| (key.clone(), None)).collect();
         all.extend(checked.into_iter().map(|(key, parent)| (key, Some(parent))));
-        let changed = self.replace_parents(store, all, all_routes, dirty);
+        let changed = self.replace_parents(gate.store, all, all_routes, dirty);
         if !changed.is_empty() {
             self.gateways.rebuild_index();
         }
@@ -160,13 +165,14 @@ impl Compiled {
         changed
     }
 
-    fn check_listener_certificates(&mut self, store: &Store, dirty: &Dirty) {
+    fn check_listener_certificates(&mut self, gate: &Gate<'_>, dirty: &Dirty) {
+        let inherited = Inherited::new();
         for key in &dirty.parents {
             let Some(parent) = self.gateways.parents.get_mut(key) else { continue };
             let previous = parent.clone();
-            let served = certificates::LastServed::new(previous.certificates());
+            let served = ListenerCertificates::new(gate, &self.snapshot, previous.certificates(), &inherited);
             for listener in &mut Arc::make_mut(parent).listeners {
-                listener.check_certificates(store, &served);
+                listener.check_certificates(&served);
             }
         }
     }

@@ -1,17 +1,18 @@
 //! Updates the certificates of a host in the snapshot, from the route sets that may provide them.
 //!
-//! The certificate of a guest is only used if the host would otherwise get one that does not cover it. That depends on
+//! The certificate of a guest, or a leftover, is only used if the host would otherwise get one that does not cover it. That depends on
 //! the certificate of its wildcard and on the default one, so such hosts are compiled again when those change.
 
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::HostPattern;
-use portcullis_certs::map::{CertificateMap, HostCertificates};
+use portcullis_certs::map::{Binding, Hold, HostCertificates};
 use portcullis_store::Store;
 use portcullis_store::routes::RouteSet;
 
-use super::certificates::{self, StapleWaits};
+use super::certificates::gate::inherited;
+use super::certificates::{self, Gate};
 use super::classes::Classes;
 use super::report::Subject;
 use super::residents::Residents;
@@ -44,41 +45,30 @@ impl<'a> Providers<'a> {
 impl Compiled {
     pub(super) fn compile_host_certificates(
         &mut self,
-        store: &Store,
+        gate: &Gate<'_>,
         classes: &Classes,
         pattern: &HostPattern,
         entries: &mut certificates::TlsEntries,
         staples: &mut StapleChanges,
-        now: i64,
     ) {
-        let (settings, served) = (&self.snapshot.settings, &self.snapshot.certificates);
-        let grace = i64::try_from(settings.secret_grace_period.as_secs()).unwrap_or(i64::MAX);
+        let (store, served) = (gate.store, &self.snapshot.certificates);
         let before = served.get(pattern).cloned();
         let previous = before.as_ref().or(self.inherited_certificates.get(pattern));
         let mut outcome_of = |sets: &[&Arc<RouteSet>]| {
-            let waits = StapleWaits::of(settings);
-            certificates::compile_host_certificates(
-                store,
-                pattern,
-                (sets, entries),
-                previous,
-                grace,
-                waits,
-                now,
-            )
+            certificates::compile_host_certificates(gate, pattern, (sets, entries), previous, served)
         };
-        let residents = Residents::of(store, classes, settings, pattern);
+        let residents = Residents::of(store, classes, gate.settings, pattern);
         let providers = Providers::of(&residents);
         let mut outcome = outcome_of(&providers.own);
-        let mut admits_guests = false;
-        if outcome.certificates.is_some() || providers.guests.is_empty() {
-            if self.open_to_guests.contains(pattern) {
-                self.open_to_guests.remove(pattern);
-            }
-        } else {
-            self.open_to_guests.insert(pattern.clone());
-            admits_guests = !inherited(served, pattern).iter().any(|it| it.certificate.pair.covers(pattern));
+        let is_lost = |own: &Arc<HostCertificates>| own.first().hold == Some(Hold::NameLost);
+        let is_open = outcome.certificates.as_ref().is_none_or(is_lost) && !providers.guests.is_empty();
+        if is_open || outcome.certificates.iter().flat_map(|it| it.iter()).any(Binding::is_leftover) {
+            self.heirs.insert(pattern.clone());
+        } else if self.heirs.contains(pattern) {
+            self.heirs.remove(pattern);
         }
+        let admits_guests =
+            is_open && !inherited(served, pattern).iter().any(|it| it.certificate.pair.covers(pattern));
         if admits_guests {
             outcome = outcome_of(&providers.all());
         } else {
@@ -100,7 +90,37 @@ impl Compiled {
         self.rechecks.set(subject, outcome.recheck_at);
     }
 
-    /// The hosts that are open to the certificates of guests and would inherit one of the `changed` certificates.
+    /// Returns the names that the previous default certificate had and the new one lacks. They get that as their
+    /// previous one.
+    pub(super) fn compile_default_certificate(
+        &mut self,
+        gate: &Gate<'_>,
+        staples: &mut StapleChanges,
+    ) -> Vec<HostPattern> {
+        let before = self.snapshot.certificates.default.clone();
+        let previous = self.inherited_certificates.get(&HostPattern::Any).unwrap_or(&before).clone();
+        let outcome = certificates::compile_default_certificate(gate, &self.generated, Some(&previous));
+        if !Arc::ptr_eq(&before, &outcome.certificates) {
+            self.replace_leaves(staples, Some(&before), Some(&outcome.certificates));
+            self.recertified.push(HostPattern::Any);
+        }
+        let mut lost = Vec::new();
+        for old in previous.iter().filter(|it| it.certificate.secret.is_some()) {
+            for name in &old.certificate.pair.names {
+                let is_covered = outcome.certificates.iter().any(|new| new.certificate.pair.covers(name));
+                if !is_covered && self.snapshot.certificates.get(name).is_none() {
+                    self.hand_on(name.clone(), vec![old.clone().held(Hold::NameLost)]);
+                    lost.push(name.clone());
+                }
+            }
+        }
+        self.snapshot.certificates.default = outcome.certificates;
+        self.report.set(Subject::DefaultCertificate, outcome.diagnostics);
+        self.rechecks.set(Subject::DefaultCertificate, outcome.recheck_at);
+        lost
+    }
+
+    /// The heirs that would inherit one of the `changed` certificates.
     pub(super) fn heirs_of(&self, changed: &[HostPattern]) -> Vec<HostPattern> {
         let is_wider = |pattern: &&HostPattern| !matches!(pattern, HostPattern::Exact(_));
         let changed: ahash::HashSet<_> = changed.iter().filter(is_wider).collect();
@@ -111,13 +131,8 @@ impl Compiled {
             changed.contains(&HostPattern::Any) || host.wildcard().is_some_and(|it| changed.contains(&it))
         };
         // Wildcards first, because exact names inherit from them.
-        self.open_to_guests.iter().rev().filter(inherits).cloned().collect()
+        self.heirs.iter().rev().filter(inherits).cloned().collect()
     }
-}
-
-/// The certificates of a host that has none of its own.
-fn inherited<'a>(served: &'a CertificateMap, host: &HostPattern) -> &'a HostCertificates {
-    host.wildcard().and_then(|wildcard| served.get(&wildcard)).unwrap_or(&served.default)
 }
 
 /// Reports a guest that has another certificate for the host than the `used` ones.
@@ -128,7 +143,7 @@ fn report_unused(
     used: &HostCertificates,
 ) -> Vec<Diagnostic> {
     let secrets = guest.tls.naming(residents.host).filter_map(|entry| store.secret(entry.secret.name()?));
-    let mut pairs = secrets.filter_map(|secret| secret.pair.as_ref()?.as_ref().ok());
+    let mut pairs = secrets.filter_map(|secret| secret.key_pair());
     if pairs.all(|pair| used.iter().any(|binding| binding.certificate.pair.digest == pair.digest)) {
         return Vec::new();
     }

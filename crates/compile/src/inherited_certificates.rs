@@ -34,8 +34,10 @@ impl Compiled {
             }
             (None, _) => true,
         };
-        let pair = store.secret(secret).and_then(|secret| secret.pair.as_ref()?.as_ref().ok());
-        is_named && pair.is_some_and(|pair| pair.digest == binding.certificate.pair.digest)
+        let pair = store.secret(secret).and_then(|secret| secret.key_pair());
+        binding.hold.is_none()
+            && is_named
+            && pair.is_some_and(|pair| pair.digest == binding.certificate.pair.digest)
     }
 
     /// Certificates of the previous generation, as the fallback for the first compile.

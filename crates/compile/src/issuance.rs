@@ -66,6 +66,7 @@ impl Compiled {
         let covers = |binding: &Binding| {
             binding.ingress.as_ref().is_none_or(|ingress| Some(&*ingress.namespace) == owner)
                 && binding.missing_since.is_none()
+                && !binding.is_leftover()
                 && binding.certificate.secret.as_ref().is_some_and(|secret| *secret != own)
                 && binding.certificate.pair.covers(host)
         };

@@ -14,6 +14,7 @@ mod closed_hosts;
 mod clusters;
 mod contents;
 mod derived;
+mod expiries;
 mod external_auth;
 mod external_names;
 pub mod gateways;
@@ -72,7 +73,8 @@ use portcullis_tls::hbone::HboneTls;
 use portcullis_tls::policy::{TlsPolicy, TlsPolicyError};
 use portcullis_tls::tickets::{SharedKeys, Tickets};
 
-use certificates::StapleWaits;
+use certificates::Gate;
+use certificates::doubts::Doubts;
 use classes::Classes;
 pub use clusters::not_ready::not_ready_endpoints;
 pub use clusters::of_settings as backends_of_settings;
@@ -106,10 +108,13 @@ pub struct Compiled {
     /// Session ticket keys shared between replicas.
     pub ticket_keys: Option<SharedKeys>,
     pub limit_server: ConfiguredServer,
+    /// Before the first compile, those of the previous generation.
+    pub doubts: Doubts,
+    expiry_users: expiries::Users,
     /// Certificates of the previous generation, until the first compile.
     inherited_certificates: InheritedCertificates,
-    /// Hosts for which only guests have certificates.
-    open_to_guests: imbl::OrdSet<HostPattern>,
+    /// Hosts whose certificate depends on that of their wildcard or on the default one.
+    heirs: imbl::OrdSet<HostPattern>,
     leaves: Leaves,
     rechecks: Rechecks,
     subrequests: subrequests::SubrequestIndex,
@@ -144,8 +149,9 @@ impl Compiled {
     /// does not support the TLS settings.
     pub fn empty(settings: &Arc<Settings>, tickets: &Arc<Tickets>, now: i64) -> Result<Self, EmptyError> {
         let generated = Arc::new(KeyPair::generate_default()?);
-        let (store, waits) = (Store::new(), StapleWaits::of(settings));
-        let default = certificates::compile_default_certificate(&store, None, &generated, None, waits, now);
+        let store = Store::new();
+        let gate = Gate::new(&store, settings, Doubts::new(), now);
+        let default = certificates::compile_default_certificate(&gate, &generated, None);
         let tls = Arc::new(TlsPolicy::new(settings, tickets)?);
         let snapshot = Snapshot::empty(settings.clone(), tls, default.certificates);
         let policies = workloads::WorkloadTable::new(settings);
@@ -160,7 +166,9 @@ impl Compiled {
             ticket_keys: None,
             limit_server: ConfiguredServer::None,
             inherited_certificates: InheritedCertificates::default(),
-            open_to_guests: imbl::OrdSet::new(),
+            heirs: imbl::OrdSet::new(),
+            doubts: Doubts::new(),
+            expiry_users: expiries::Users::default(),
             leaves: Leaves::default(),
             rechecks: Rechecks::default(),
             subrequests: subrequests::SubrequestIndex::default(),
@@ -220,7 +228,8 @@ pub fn compile(
 ) -> Compiled {
     let scope = Scope::new(store, changes, settings, previous, now);
     let classes = Classes::new(store, settings);
-    let mut staples = StapleChanges::new(previous, changes.staples.iter().copied(), now);
+    let gate = Gate::new(store, settings, previous.doubts.clone(), now);
+    let mut staples = StapleChanges::new(previous, store, changes, &scope, now);
     let mut next = previous.clone();
     next.snapshot.revision += 1;
     next.hosts_of_listeners = Arc::default();
@@ -261,9 +270,9 @@ pub fn compile(
     }
     let mut entries = certificates::TlsEntries::default();
     for pattern in &scope.certificates {
-        next.compile_host_certificates(store, &classes, pattern, &mut entries, &mut staples, now);
+        next.compile_host_certificates(&gate, &classes, pattern, &mut entries, &mut staples);
     }
-    let gateway_hosts = next.compile_gateways(store, &classes, changes, &scope, &mut staples, now);
+    let gateway_hosts = next.compile_gateways(&gate, &classes, changes, &scope, &mut staples);
     next.check_subrequests(store, scope.hosts.iter().chain(&gateway_hosts));
     next.check_guards(store, scope.hosts.iter().chain(&gateway_hosts));
     next.snapshot.has_logins = store.has_logins();
@@ -274,17 +283,21 @@ pub fn compile(
     for name in &changes.secrets {
         next.compile_secret(store, name);
     }
-    if scope.default_certificate {
-        next.compile_default_certificate(store, &mut staples, now);
+    let lost = if scope.default_certificate {
+        next.compile_default_certificate(&gate, &mut staples)
+    } else {
+        Vec::new()
+    };
+    let heirs = next.heirs_of(next.recertified.get(previous.recertified.len()..).unwrap_or_default());
+    for pattern in lost.iter().chain(&heirs) {
+        next.compile_host_certificates(&gate, &classes, pattern, &mut entries, &mut staples);
     }
-    for pattern in next.heirs_of(next.recertified.get(previous.recertified.len()..).unwrap_or_default()) {
-        next.compile_host_certificates(store, &classes, &pattern, &mut entries, &mut staples, now);
-    }
-    next.compile_staples(store, staples);
+    next.compile_staples(&gate, staples);
     next.compile_workloads(store, changes, &scope);
     if scope.trust {
         next.compile_trust(store, now);
     }
+    next.compile_expiries(store, &classes, changes, &scope, now);
     if scope.ticket_keys {
         next.compile_ticket_keys(store);
     }
@@ -376,27 +389,6 @@ impl Compiled {
         let subject = Subject::Host(pattern.clone());
         self.report.set(subject.clone(), after.found);
         self.rechecks.set(subject, after.recheck_at);
-    }
-
-    fn compile_default_certificate(&mut self, store: &Store, staples: &mut StapleChanges, now: i64) {
-        let secret = self.snapshot.settings.default_ssl_certificate.as_ref();
-        let waits = StapleWaits::of(&self.snapshot.settings);
-        let before = self.snapshot.certificates.default.clone();
-        let outcome = certificates::compile_default_certificate(
-            store,
-            secret,
-            &self.generated,
-            Some(self.inherited_certificates.get(&HostPattern::Any).unwrap_or(&before)),
-            waits,
-            now,
-        );
-        if !Arc::ptr_eq(&before, &outcome.certificates) {
-            self.replace_leaves(staples, Some(&before), Some(&outcome.certificates));
-            self.recertified.push(HostPattern::Any);
-        }
-        self.snapshot.certificates.default = outcome.certificates;
-        self.report.set(Subject::DefaultCertificate, outcome.diagnostics);
-        self.rechecks.set(Subject::DefaultCertificate, outcome.recheck_at);
     }
 
     /// Compiles policies first, because workloads depend on them.

@@ -82,9 +82,9 @@ impl Compiled {
         Allowance::default().meter(|| {
             for guarded in all {
                 guarded.sites.iter().for_each(|site| check.host(*site, guarded));
-                check.other_ports(guarded);
                 check.rewrites(&guarded.host);
             }
+            gateways.guarded(pattern).iter().for_each(|guarded| check.other_ports(guarded));
         });
         (check.found.into_iter().collect(), check.is_displaced)
     }
@@ -110,14 +110,14 @@ impl Check<'_> {
         let serving = winner::hosts(self.snapshot, site, self.name);
         let is_displaced = !serving.iter().any(|it| Arc::ptr_eq(it, host));
         self.is_displaced |= is_displaced;
-        let (mut reported, endings) = (BTreeSet::new(), examples::endings(host));
+        let mut reported = BTreeSet::new();
         let hidden = hidden.iter().map(|(kind, route)| (*kind, route));
         for (kind, route) in hidden.chain(matches(host)).filter(|(_, it)| guards(host, it).next().is_some()) {
             if self.is_done() {
                 return;
             }
             let mut all = examples::of_route(host, kind, route);
-            all.extend(all.first().map(|first| first.with_endings(&endings)).unwrap_or_default());
+            all.extend(all.first().map(|first| first.scripts(host)).unwrap_or_default());
             if all.iter().any(|it| self.request(site, host, route, it)) {
                 reported.insert(Arc::as_ptr(route));
             }

@@ -9,6 +9,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::expiries::Source;
 
 /// A part of the snapshot whose diagnostics are replaced together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,6 +46,10 @@ pub enum Subject {
     /// OCSP staple of the leaf certificate with this fingerprint.
     Staple([u8; 32]),
     Object(ObjectRef),
+    /// Files and issued certificates on the listeners of a Gateway or ListenerSet.
+    Listeners(ObjectRef),
+    /// CA certificates, revocation lists or a client certificate.
+    Expiry(Source),
     /// A refused object that is neither an Ingress nor a route.
     Refusal(ObjectRef),
     /// Access annotations on an object without routes.

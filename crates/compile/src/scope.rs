@@ -7,6 +7,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_store::{Changes, Store};
 
 use super::clusters;
@@ -30,6 +31,8 @@ pub(super) struct Scope {
     pub limit_server: bool,
     /// Everything about the Gateway API.
     pub gateways: bool,
+    /// Gateways and ListenerSets whose certificates are checked again.
+    pub parents: Vec<ObjectKey>,
     /// TCP and UDP services.
     pub streams: bool,
 }
@@ -47,7 +50,27 @@ impl Scope {
         if changes.all_hosts || !same_settings {
             return Self::everything(store, changes, settings, previous);
         }
-        let due: BTreeSet<_> = previous.rechecks.due(now).collect();
+        let mut due: BTreeSet<_> = previous.rechecks.due(now).collect();
+        // The revocation of a certificate ends its hold, and each hold has a diagnostic.
+        if changes.staples.iter().any(|leaf| store.is_revoked(leaf)) {
+            due.extend(previous.report.subjects().filter(|subject| {
+                matches!(
+                    subject,
+                    Subject::Certificates(_)
+                        | Subject::DefaultCertificate
+                        | Subject::Object(_)
+                        | Subject::Listeners(_)
+                )
+            }));
+        }
+        let parents_due = due.iter().filter_map(|subject| match subject {
+            Subject::Object(it) | Subject::Listeners(it)
+                if matches!(it.kind, Kind::Gateway | Kind::ListenerSet) =>
+            {
+                Some((it.kind, ObjectName::new(it.namespace.clone(), it.name.clone())))
+            }
+            _ => None,
+        });
         let certificates_due = due.iter().filter_map(|subject| match subject {
             Subject::Certificates(pattern) => Some(pattern),
             _ => None,
@@ -90,6 +113,7 @@ impl Scope {
             ticket_keys: previous.snapshot.revision == 0 || changed(&settings.ssl_session_ticket_secret),
             limit_server: previous.snapshot.revision == 0 || changed(&settings.rate_limit_server_secret),
             gateways: false,
+            parents: parents_due.collect(),
             streams: changes.streams || previous.snapshot.revision == 0,
         }
     }
@@ -111,6 +135,7 @@ impl Scope {
             ticket_keys: true,
             limit_server: true,
             gateways: true,
+            parents: Vec::new(),
             streams: true,
         };
         scope.hosts.extend(snapshot.hosts.patterns());
@@ -132,6 +157,8 @@ impl Scope {
                     scope.ingresses.insert(ObjectName::new(object.namespace.clone(), object.name.clone()));
                 }
                 Subject::Object(_)
+                | Subject::Listeners(_)
+                | Subject::Expiry(_)
                 | Subject::Refusal(_)
                 | Subject::Misplaced(_)
                 | Subject::Settings

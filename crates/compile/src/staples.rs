@@ -10,13 +10,15 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::shared_map::SharedMap;
 use portcullis_certs::map::{Certificate, HostCertificates, Stapling};
 use portcullis_certs::ocsp::{OcspState, OcspStatus, Stapled};
-use portcullis_store::Store;
 use portcullis_store::objects::Kind;
+use portcullis_store::{Changes, Store};
 
 use super::Compiled;
-use super::certificates::validity_at;
+use super::certificates::doubts::Doubt;
+use super::certificates::{Gate, validity_at};
 use super::report::Subject;
 use super::revocation::{self, Finding};
+use super::scope::Scope;
 
 /// SHA-256 fingerprint of a leaf certificate in DER.
 type Leaf = [u8; 32];
@@ -119,17 +121,23 @@ pub(super) struct StapleChanges {
     /// State before the compile.
     before: Leaves,
     touched: BTreeSet<Leaf>,
-    now: i64,
 }
 
 impl StapleChanges {
-    /// `updated` are leaves with a new status.
-    pub fn new(compiled: &Compiled, updated: impl Iterator<Item = Leaf>, now: i64) -> Self {
+    pub fn new(compiled: &Compiled, store: &Store, changes: &Changes, scope: &Scope, now: i64) -> Self {
         let due = compiled.rechecks.due(now).filter_map(|subject| match subject {
             Subject::Staple(leaf) => Some(*leaf),
             _ => None,
         });
-        Self { before: compiled.leaves.clone(), touched: updated.chain(due).collect(), now }
+        let mut touched: BTreeSet<_> = changes.staples.iter().copied().chain(due).collect();
+        // An annotation or a setting may have accepted a certificate that is in use.
+        let pairs = changes.secrets.iter().filter_map(|name| store.secret(name)?.key_pair());
+        touched
+            .extend(pairs.map(|pair| pair.fingerprint).filter(|leaf| compiled.leaves.0.contains_key(leaf)));
+        if scope.gateways || compiled.snapshot.revision == 0 {
+            touched.extend(compiled.leaves.0.keys().chain(compiled.doubts.keys()));
+        }
+        Self { before: compiled.leaves.clone(), touched }
     }
 }
 
@@ -145,13 +153,17 @@ impl Compiled {
     }
 
     /// Must be called after all hosts are compiled.
-    pub(super) fn compile_staples(&mut self, store: &Store, changes: StapleChanges) {
-        let StapleChanges { before, touched, now } = changes;
+    pub(super) fn compile_staples(&mut self, gate: &Gate<'_>, changes: StapleChanges) {
+        let StapleChanges { before, mut touched } = changes;
+        for doubt in gate.take_raised() {
+            touched.insert(doubt.leaf);
+            self.doubts.insert(doubt.leaf, doubt);
+        }
         (self.staple_demand, self.revocation_demand) = Default::default();
         for leaf in touched {
             self.follow_demand(&leaf, &before);
-            self.compile_staple(store, &leaf, &before);
-            self.compile_revocation(store, &leaf, now);
+            self.compile_staple(gate.store, &leaf, &before);
+            self.compile_revocation(gate, &leaf);
         }
     }
 
@@ -190,23 +202,33 @@ impl Compiled {
         }
     }
 
-    /// Must follow [`Self::compile_staple`]. Also reports the diagnostics of the staple and of the validity period.
-    fn compile_revocation(&mut self, store: &Store, leaf: &Leaf, now: i64) {
+    /// Must follow [`Self::compile_staple`]. Also reports the staple, the validity period and the doubts of the gate.
+    fn compile_revocation(&mut self, gate: &Gate<'_>, leaf: &Leaf) {
+        let (store, now) = (gate.store, gate.now);
         let (uses, map) = (self.leaves.uses(leaf), &mut self.snapshot.certificates);
         match store.revocation(leaf).filter(|_| !uses.is_empty()) {
             Some(status) => _ = map.revocations.insert(*leaf, status.clone()),
             None if map.revocations.contains_key(leaf) => _ = map.revocations.remove(leaf),
             None => {}
         }
-        let (mut found, mut recheck_at) = (Vec::new(), None);
+        let is_over = |doubt: &Doubt| {
+            now >= doubt.until || uses.iter().all(|it| it.certificate.pair.digest != doubt.chain)
+        };
+        if self.doubts.get(leaf).is_some_and(is_over) {
+            self.doubts.remove(leaf);
+        }
+        let doubt = self.doubts.get(leaf);
+        let (mut found, mut recheck_at) = (Vec::new(), doubt.map(|doubt| doubt.until));
         for used in uses {
             let Certificate { secret: Some(secret), pair, .. } = &*used.certificate else { continue };
             let of_staple = map.stapling(pair).and_then(|stapling| staple_finding(used, &stapling.status));
             let validity = (used.served > 0).then(|| validity_at(pair, now));
             recheck_at = validity.iter().filter_map(|it| it.next_change).chain(recheck_at).min();
             let of_validity = validity.and_then(|it| it.diagnostic);
+            let of_gate = gate.warning(secret, pair, doubt).filter(|_| used.served > 0);
+            let of_gate = of_gate.map(|(reason, message)| (Severity::Warning, reason, message));
             for (severity, reason, message) in
-                revocation::findings(map, pair).chain(of_staple).chain(of_validity)
+                revocation::findings(map, pair).chain(of_staple).chain(of_validity).chain(of_gate)
             {
                 let (object, field) = (ObjectRef::new(Kind::Secret, secret), store.certificate_field(secret));
                 found.push(Diagnostic::new(severity, object, field, reason, message));

@@ -28,10 +28,7 @@ pub(super) fn compile_trust(
     previous: Option<Arc<MeshTrust>>,
     now: i64,
 ) -> (Option<Arc<MeshTrust>>, Vec<Diagnostic>) {
-    let (name, kind) = match &settings.mesh_trust_bundle {
-        TrustLocation::ConfigMap(name) => (name.clone(), Kind::ConfigMap),
-        place => (place.object(), Kind::Secret),
-    };
+    let (kind, name) = location(settings);
     let diagnostic = |reason, message: String| {
         let stays = if previous.is_some() { "; the last valid ones stay in use" } else { "" };
         let object = ObjectRef::new(kind, &name);
@@ -84,7 +81,20 @@ pub(super) fn compile_trust(
     }
 }
 
-fn find_bundle(store: &Store, settings: &Settings, kind: Kind, name: &ObjectName) -> Option<TrustBundle> {
+/// The object with the root certificates.
+pub(super) fn location(settings: &Settings) -> (Kind, ObjectName) {
+    match &settings.mesh_trust_bundle {
+        TrustLocation::ConfigMap(name) => (Kind::ConfigMap, name.clone()),
+        place => (Kind::Secret, place.object()),
+    }
+}
+
+pub(super) fn find_bundle(
+    store: &Store,
+    settings: &Settings,
+    kind: Kind,
+    name: &ObjectName,
+) -> Option<TrustBundle> {
     let (roots, revocations) = match kind {
         Kind::ConfigMap => {
             let data = &store.config_map(name)?.data;

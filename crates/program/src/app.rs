@@ -11,10 +11,12 @@ mod config_map;
 mod diagnostics;
 mod drain;
 mod edits;
+mod gate_state;
 mod handover;
 mod http3;
 mod issuers;
 mod lost_guards;
+mod ocsp_metrics;
 mod port_thread;
 mod ports;
 mod publish;
@@ -127,13 +129,13 @@ pub fn serve(
     if let Some(keys) = &start.tickets {
         tickets.import_keys(keys.as_str());
     }
-    let mut compiled = Compiled::empty(&settings, &tickets, now())?;
-    let successor_state = SuccessorState::from_predecessor(&link);
-    successor_state.apply_to(&mut compiled);
+    let compiled = Compiled::empty(&settings, &tickets, now())?;
+    let successor_state = SuccessorState::from_predecessor(&link, &settings);
     let withdrawals = successor_state.withdrawals().collect();
     let handover = Handover::new(link, start, successor_state);
     let mut control = Control::new(settings, compiled, tickets, sockets, logging, handover)?;
     control.http3 = http3;
+    control.handover.successor_state.gate().apply_to(&mut control.compiled, &mut control.store);
     control.stapler.inherit(withdrawals);
     control.edits.file = inputs.file.clone().map(Arc::new);
     control.edits.notices.clone_from(&loaded.notices);
@@ -242,7 +244,7 @@ impl Control {
             self.start_admin()?;
         }
         self.stapler.start(batches.clone());
-        self.revocation.start(batches.clone());
+        self.revocation.start(&self.settings, batches.clone());
         self.handover.send_tickets(&self.tickets);
         self.start_mesh_files(batches.clone());
         self.start_source(batches).await?;
@@ -362,7 +364,7 @@ impl Control {
         self.announcement.log(&self.compiled.snapshot);
         self.record_generation();
         self.handover.link.send(&FromGeneration::Serving);
-        self.handover.send_successor_state();
+        self.handover.send_successor_state(&self.settings);
         if !self.handover.wanted.is_empty() {
             self.handover.request_restart();
         }

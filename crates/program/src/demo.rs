@@ -1,8 +1,10 @@
-//! `portcullis demo`: a gateway with a demo environment, which replaces a certificate under load.
+//! `portcullis demo`: a gateway with a demo environment, which replaces a certificate under load, with good and
+//! with bad renewals.
 //!
 //! The CA, backends, OCSP responder and clients run in this process; the gateway is `portcullis serve` in a child
 //! process.
 
+mod accidents;
 mod backend;
 mod ca;
 mod files;
@@ -18,6 +20,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at, sleep_until};
 
+use accidents::Accident;
 use ca::{DemoCa, KeyType};
 use files::{DemoFiles, ROTATED};
 use gateway::Gateway;
@@ -70,6 +73,7 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
     let mut rotations = Rotations { serials: (0, first_serial), ..Rotations::default() };
     let mut rotation = interval_at(Instant::now() + options.rotate_every, options.rotate_every);
     rotation.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut accidents = Accident::ALL.into_iter();
     let mut refresh = interval(REFRESH);
     let started = Instant::now();
     loop {
@@ -81,6 +85,12 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
             _ = rotation.tick() => {
                 rotations.rotate(&authority, &files, &clients).await?;
                 terminal.print_rotation(&rotations, &clients.stats);
+                if let Some(accident) = accidents.next() {
+                    let reason = accident.try_on(&authority, &files, gateway.admin()).await?;
+                    rotations.held += u64::from(reason.is_some());
+                    rotations.not_held += u64::from(reason.is_none());
+                    terminal.print_accident(accident, reason.as_deref());
+                }
             }
             _ = refresh.tick() => terminal.refresh(&rotations, &clients.stats),
         }
@@ -89,7 +99,7 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
     load.shutdown().await;
     let ended_well = gateway.stop().await?;
     terminal.print_summary(&rotations, &clients.stats, started.elapsed());
-    Ok(ended_well && rotations.failed == 0 && clients.stats.is_clean())
+    Ok(ended_well && rotations.failed + rotations.not_held == 0 && clients.stats.is_clean())
 }
 
 #[derive(Default)]
@@ -97,6 +107,9 @@ struct Rotations {
     /// From renaming the file to the first handshake with the new certificate.
     latencies: Vec<Duration>,
     failed: u64,
+    /// Bad renewals, each of which stays stored until the next rotation.
+    held: u64,
+    not_held: u64,
     /// Before and after the last rotation.
     serials: (u64, u64),
 }

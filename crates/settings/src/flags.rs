@@ -61,6 +61,7 @@ pub const FLAGS: &[&str] = &[
     "ca-port",
     "default-backend-service",
     "default-ssl-certificate",
+    "enable-ssl-chain-completion",
     "enable-ssl-passthrough",
     "enable-topology-aware-routing",
     "exclude-socket-metrics",

@@ -11,6 +11,7 @@ pub mod field;
 pub mod flags;
 pub mod gateway_addresses;
 mod ingress_nginx;
+mod issuers;
 mod listeners;
 pub mod load;
 pub mod log_line;

@@ -138,6 +138,18 @@ settings! {
     /// interruption.
     secret_grace_period: Duration = seconds(60),
         Dynamic, Time, "5m";
+    /// Also [holds](certificates.md#the-gate) renewals that are otherwise served with a warning: those with another
+    /// private root, another key type or no issuer, and those that may lack an intermediate.
+    strict_renewals: bool = false,
+        Dynamic, None, "true";
+    /// Serial numbers of certificates that are served although [the gate](certificates.md#the-gate) would hold or
+    /// report them. For a Secret, the annotation `portcullis.dev/accept-certificate` does the same.
+    accept_certificates: Vec<String> = Vec::new(),
+        Dynamic, None, "04a1f3c2";
+    /// Downloads missing intermediate certificates from the issuer's URL in the certificate, under the address rules
+    /// of OCSP.
+    enable_ssl_chain_completion: bool = false,
+        Restart("downloads are started with the process"), None, "true";
 
     // Listeners and process.
 
@@ -191,7 +203,8 @@ settings! {
     state_dir: Option<PathBuf> = None,
         Restart("the state directory is read only at startup"), None, "/var/lib/portcullis";
     /// Stores objects in `state-dir`. In a cluster they include Secrets with private keys, so that the gateway can start
-    /// while the API server is unavailable. For a folder they are the last good manifests, without Secrets.
+    /// while the API server is unavailable. For a folder they are the last good manifests, without Secrets. Both
+    /// keep a certificate with its key while [its replacement is held](certificates.md#the-gate).
     keep_objects: bool = true,
         Restart("sources are started with the process"), None, "false";
     /// What happens if a restart-requiring setting changes: `automatic` starts a new generation, `manual` waits for

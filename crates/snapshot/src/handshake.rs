@@ -72,7 +72,10 @@ impl Snapshot {
         let certificates = bound.unwrap_or_else(|| self.default_for(port, sni.as_deref(), local));
         let host = self.hosts.for_handshake(sni.as_deref());
         let policy = self.tls_policy(port, host).ok_or(HandshakeError::NoTrust)?.clone();
-        let certificate = self.certificates.select(certificates, sni.as_deref(), hello.keys(&policy)).clone();
+        let (name, keys) = (sni.as_deref(), hello.keys(&policy));
+        let certificate = self.certificates.select(certificates, name, keys);
+        let certificate =
+            self.certificates.or_valid(certificate, (name, keys), false, now.cast_signed()).clone();
         let (default, listener) = (bound.is_none(), None);
         Ok(self.decision(hello, Choice { certificate, default, known, policy, port, listener }, now))
     }
@@ -94,17 +97,22 @@ impl Snapshot {
         let host = listener.for_handshake(hello.server_name().as_deref());
         let policy = listener.tls.as_ref().or(self.tls_policy(TlsPort::Https, host));
         let policy = policy.ok_or(HandshakeError::NoTrust)?.clone();
-        let sni = hello.server_name();
+        let (sni, keys) = (hello.server_name(), hello.keys(&policy));
         let (certificate, default) = if listener.inherits_certificates(sni.as_deref()) {
             let common = sni.as_deref().and_then(|name| self.common_certificates(name));
             let certificates =
                 common.unwrap_or_else(|| self.default_for(TlsPort::Https, sni.as_deref(), local));
-            (Some(certificates.select(hello.keys(&policy))), common.is_none())
+            (Some(certificates.select(keys)), common.is_none())
         } else {
-            (listener.certificate_for(sni.as_deref(), hello.keys(&policy)), false)
+            (listener.certificate_for(sni.as_deref(), keys), false)
         };
+        let mut certificate = certificate.ok_or(HandshakeError::UnrecognizedName)?;
+        if listener.uses_default_certificate {
+            certificate =
+                self.certificates.or_valid(certificate, (sni.as_deref(), keys), true, now.cast_signed());
+        }
         let choice = Choice {
-            certificate: certificate.ok_or(HandshakeError::UnrecognizedName)?.clone(),
+            certificate: certificate.clone(),
             default,
             known: true,
             policy,

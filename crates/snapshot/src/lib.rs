@@ -24,6 +24,7 @@ pub mod endpoint_health;
 pub mod endpoint_host;
 pub mod endpoint_load;
 pub mod error_pages;
+pub mod expiries;
 pub mod external_auth;
 pub mod fixed_response;
 #[cfg(any(test, feature = "testing"))]
@@ -94,6 +95,7 @@ pub struct Snapshot {
     pub settings: Arc<Settings>,
     pub certificates: CertificateMap,
     pub address_certificates: AddressCertificates,
+    pub expiries: expiries::Expiries,
     /// `None` without ACME.
     pub challenges: Option<Arc<Challenges>>,
     pub hosts: HostMap,
@@ -137,6 +139,7 @@ impl Snapshot {
                 revocations: Default::default(),
             },
             address_certificates: AddressCertificates::default(),
+            expiries: expiries::Expiries::default(),
             challenges: None,
             hosts: HostMap::default(),
             gateways: Arc::default(),

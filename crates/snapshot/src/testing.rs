@@ -16,6 +16,6 @@ pub fn snapshot() -> Snapshot {
     let tls = TlsPolicy::new(&settings, &tickets).unwrap();
     let pair = Arc::new(Authority::new("default").pair(&["gateway.example"]));
     let certificate = Arc::new(Certificate { pair, secret: None, handshakes: Arc::default() });
-    let default = HostCertificates::new(Binding { certificate, ingress: None, missing_since: None }, []);
+    let default = HostCertificates::new(Binding::new(certificate, None), []);
     Snapshot::empty(settings, Arc::new(tls), Arc::new(default))
 }

@@ -2,6 +2,7 @@
 //! data flows back into a source.
 
 pub mod acme;
+pub mod chain_completion;
 pub mod directory;
 pub mod foreign_policies;
 #[cfg(any(test, feature = "testing"))]
@@ -18,7 +19,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::text::SecretText;
-use portcullis_store::Event;
+use portcullis_store::{Event, Unreadable};
 
 use origins::ObjectOrigin;
 pub use portcullis_kube::ObjectStatus;
@@ -42,6 +43,8 @@ pub struct Batch {
     pub health: Option<Health>,
     /// The last good versions of all unusable manifests, if this set has changed.
     pub outdated: Option<Vec<LastGood>>,
+    /// Replaces the earlier value.
+    pub unreadable: Option<Unreadable>,
     /// Names of watches that have stopped.
     pub ended: Vec<Arc<str>>,
     /// The source has listed all objects at least once.

@@ -7,7 +7,7 @@
 mod ari;
 mod budget;
 mod context;
-mod http;
+pub(crate) mod http;
 mod lists;
 mod metrics;
 mod options;

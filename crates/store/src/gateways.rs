@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::names::HostPattern;
 use portcullis_snapshot::clusters::ClusterKey;
 
 use super::changes::Changes;
@@ -250,6 +251,19 @@ impl GatewayObjects {
     /// Routes that refer to a parent, a Service or another object.
     pub fn routes_using(&self, object: &ObjectKey) -> Vec<ObjectKey> {
         self.dependents(object, Kind::routes())
+    }
+
+    /// The hostnames of the listeners that name no Secret, and those of the routes of their parents.
+    pub fn hosts_without_secret(&self) -> impl Iterator<Item = &HostPattern> {
+        let gateways = self.gateways.values().map(|it| (Kind::Gateway, &it.metadata.name, &it.listeners));
+        let sets = self.sets.values().map(|it| (Kind::ListenerSet, &it.metadata.name, &it.listeners));
+        gateways.chain(sets).flat_map(|(kind, name, listeners)| {
+            let own = listeners.iter().filter(|it| it.uses_default_certificate()).map(|it| &it.host);
+            let routes = own.clone().next().map(|_| self.routes_using(&(kind, name.clone())));
+            own.chain(
+                routes.into_iter().flatten().filter_map(|key| self.route(&key)).flat_map(|it| it.hostnames()),
+            )
+        })
     }
 
     /// Gateways and ListenerSets that refer to an object.

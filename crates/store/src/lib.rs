@@ -12,6 +12,7 @@ pub mod gateways;
 mod guard_annotations;
 mod index;
 pub mod ingress;
+mod intermediates;
 pub mod manifest;
 pub mod near_misses;
 pub mod objects;
@@ -30,8 +31,9 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::HostPattern;
+use portcullis_certs::keys::CaCertificate;
 use portcullis_certs::ocsp::OcspStatus;
-use portcullis_certs::revocation::RevocationStatus;
+use portcullis_certs::revocation::{RevocationStatus, Verdict};
 use portcullis_certs::stapler::StapleEvent;
 use portcullis_snapshot::clusters::ClusterKey;
 
@@ -66,6 +68,8 @@ pub enum Event {
     Delete(Kind, ObjectName),
     /// Precedes the changes of the objects of that file.
     File(budget::SharedFile),
+    /// CA certificates from a file or a download, which complete the chains of this namespace.
+    Intermediates(Arc<str>, Vec<CaCertificate>),
     /// A new OCSP status of a leaf certificate.
     Staple(Arc<OcspStatus>),
     /// The OCSP source no longer tracks the leaf certificate with this fingerprint.
@@ -83,6 +87,14 @@ impl From<StapleEvent> for Event {
             StapleEvent::Gone(fingerprint) => Self::StapleGone(fingerprint),
         }
     }
+}
+
+/// What a folder cannot read at present. Its last good objects stay in the store, but a new generation will lack them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unreadable {
+    pub secrets: BTreeSet<ObjectName>,
+    /// A manifest is invalid, and could have any Secret.
+    pub has_manifests: bool,
 }
 
 #[derive(Default)]
@@ -125,6 +137,8 @@ pub struct Store {
     ready_policies: PolicyTable<ReadyPolicy>,
     request_authentications: PolicyTable<RequestAuthentication>,
     secrets: Table<Secret>,
+    intermediates: intermediates::Intermediates,
+    unreadable: Unreadable,
     services: Table<Service>,
     staples: HashMap<[u8; 32], Arc<OcspStatus>>,
     revocations: HashMap<[u8; 32], Arc<RevocationStatus>>,
@@ -204,6 +218,9 @@ impl Store {
                 self.changes.routes_of_files.extend(file.routes().cloned());
                 self.ledger.set_file(file);
             }
+            Event::Intermediates(namespace, all) => {
+                all.into_iter().for_each(|certificate| self.intermediates.add(&namespace, certificate));
+            }
             Event::Staple(status) => self.put_staple(status),
             Event::StapleGone(leaf) => {
                 if self.staples.remove(&leaf).is_some() {
@@ -240,11 +257,40 @@ impl Store {
         result
     }
 
+    /// Like [`with_candidate`](Self::with_candidate), for a Secret.
+    pub fn with_secret<R>(&mut self, secret: Secret, inspect: impl FnOnce(&Self, &Changes) -> R) -> R {
+        let name = secret.metadata.name.clone();
+        let (pending, before) = (std::mem::take(&mut self.changes), self.secrets.get(&name).cloned());
+        self.set_secret(&name, Some(self.intermediates.completed(&secret).unwrap_or(secret).into()));
+        let changes = std::mem::take(&mut self.changes);
+        let result = inspect(self, &changes);
+        self.set_secret(&name, before);
+        self.changes = pending;
+        result
+    }
+
+    pub fn unreadable(&self) -> &Unreadable {
+        &self.unreadable
+    }
+
+    pub fn set_unreadable(&mut self, new: Unreadable) {
+        let changed: Vec<_> = self.unreadable.secrets.symmetric_difference(&new.secrets).cloned().collect();
+        self.unreadable = new;
+        changed.iter().for_each(|secret| self.touch_secret(secret));
+    }
+
+    /// Whether OCSP or a CRL reports the leaf with this fingerprint as revoked.
+    pub fn is_revoked(&self, leaf: &[u8; 32]) -> bool {
+        Verdict::of(self.staple(leaf).map(Arc::as_ref), self.revocation(leaf).map(Arc::as_ref))
+            == Verdict::Revoked
+    }
+
     /// Returns and resets the recorded changes. Objects that need more of the [`budget`] of their namespace, or that
     /// read [`shared_variables`], only take effect now.
     pub fn take_changes(&mut self) -> Changes {
         self.settle_with_variables();
         self.close_stand_ins();
+        self.complete_chains();
         std::mem::take(&mut self.changes)
     }
 

@@ -25,6 +25,10 @@ impl<T> Table<T> {
         self.0.get(name)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub fn values(&self) -> impl Iterator<Item = &Arc<T>> {
         self.0.values()
     }

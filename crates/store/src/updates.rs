@@ -60,7 +60,7 @@ impl Store {
             Object::IngressClass(new) => self.set_ingress_class(&name, Some(new.into())),
             Object::Service(new) => self.set_service(&name, Some(new.into())),
             Object::EndpointSlice(new) => self.set_endpoint_slice(&name, Some(new.into())),
-            Object::Secret(new) => self.set_secret(&name, Some(new.into())),
+            Object::Secret(new) => self.put_secret(&name, new),
             Object::Ingress(new) => self.put_ingress(new),
             Object::GatewayRoute(new) => self.offer(Version::Route(new.route.into())),
             plain => self.set_plain(plain.kind(), &name, Some(plain)),
@@ -217,7 +217,15 @@ impl Store {
         }
     }
 
-    fn set_secret(&mut self, name: &ObjectName, new: Option<Arc<Secret>>) {
+    fn put_secret(&mut self, name: &ObjectName, new: Secret) {
+        // The pool may have dropped the previous chain.
+        self.secrets.get(name).into_iter().for_each(|old| self.intermediates.learn(old));
+        let new = self.intermediates.complete(&new).unwrap_or(new);
+        self.intermediates.learn(&new);
+        self.set_secret(name, Some(new.into()));
+    }
+
+    pub(super) fn set_secret(&mut self, name: &ObjectName, new: Option<Arc<Secret>>) {
         for (secret, entry) in self.secrets.replace(name, new) {
             for host in pem_hosts(&secret) {
                 self.changes.certificates.insert(host.clone());
@@ -300,7 +308,7 @@ impl Store {
             .extend(self.backends_of_settings.iter().filter(|key| key.service == *service).cloned());
     }
 
-    fn touch_secret(&mut self, secret: &ObjectName) {
+    pub(super) fn touch_secret(&mut self, secret: &ObjectName) {
         self.touch_references(Kind::Secret, secret);
         let pem_hosts = self.secrets.get(secret).map(|secret| pem_hosts(secret));
         self.changes.certificates.extend(pem_hosts.into_iter().flatten());

@@ -80,6 +80,11 @@ impl ScriptedCa {
         });
     }
 
+    /// The root of the first issuer.
+    pub fn root_pem(&self) -> String {
+        std::fs::read_to_string(&self.roots).unwrap()
+    }
+
     pub fn settings(&self) -> String {
         let (port, roots) = (self.server.address().port(), self.roots.path().display());
         format!("acme-email: ops@example.com\nacme-directory: https://localhost:{port}/\nacme-roots: {roots}")

@@ -62,6 +62,11 @@ tests:
   - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="d",verdict="revoked"}', values: 1x60 }
   - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="e",verdict="revocation_announced"}', values: 1x60 }
   - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="f",verdict="renewal_overdue"}', values: 1x60 }
+  - { series: 'portcullis_certificate_held{namespace="shop",secret_name="g",reason="StagingCertificate"}', values: 1x60 }
+  - { series: 'portcullis_expiry_time_seconds{kind="client_ca",namespace="shop",name="soon"}', values: 7200x60 }
+  - { series: 'portcullis_expiry_warning_time_seconds{kind="client_ca",namespace="shop",name="soon"}', values: 600x60 }
+  - { series: 'portcullis_expiry_time_seconds{kind="client_ca",namespace="shop",name="later"}', values: 90000x60 }
+  - { series: 'portcullis_expiry_warning_time_seconds{kind="client_ca",namespace="shop",name="later"}', values: 80000x60 }
   - { series: 'portcullis_revocation_certificates{verdict="unknown"}', values: 2x420 }
   - { series: portcullis_must_staple_unstapled_total, values: 0+1x60 }
   alert_rule_test:
@@ -80,6 +85,16 @@ tests:
     exp_alerts:
     - exp_labels: { severity: warning, namespace: shop, secret_name: c }
       exp_annotations: { summary: "An intermediate certificate in Secret shop/c expires before its leaf" }
+  - alertname: PortcullisCertificateHeld
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical, namespace: shop, secret_name: g, reason: StagingCertificate }
+      exp_annotations: { summary: "The renewal of Secret shop/g is held (StagingCertificate)" }
+  - alertname: PortcullisTrustExpires
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, kind: client_ca, namespace: shop, name: soon }
+      exp_annotations: { summary: "The client_ca in shop/soon expires soon or has expired" }
   - alertname: PortcullisCertificateRevoked
     eval_time: 1h
     exp_alerts:

@@ -45,5 +45,38 @@ webhooks:
       name: {{ include "portcullis.fullname" $ }}-admission
       namespace: {{ $.Release.Namespace }}
       path: /networking/v1/ingresses
+{{- if .secrets }}
+{{- $scope := $.Values.controller.scope }}
+{{- if and $scope.namespaceSelector (not $scope.enabled) (not .namespaceSelector) }}
+{{- fail "controller.admissionWebhooks.secrets with controller.scope.namespaceSelector requires controller.admissionWebhooks.namespaceSelector: set it to the same namespaces" }}
+{{- end }}
+{{- /* It only warns, so it must never delay or block the renewal of a certificate. */}}
+- name: secrets.portcullis.dev
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  failurePolicy: Ignore
+  matchPolicy: Equivalent
+  timeoutSeconds: 2
+  {{- if $scope.enabled }}
+  namespaceSelector:
+    matchLabels:
+      kubernetes.io/metadata.name: {{ include "portcullis.scope" $ }}
+  {{- else if .namespaceSelector }}
+  namespaceSelector: {{- toYaml .namespaceSelector | nindent 4 }}
+  {{- end }}
+  matchConditions:
+  - name: tls
+    expression: has(object.type) && object.type == 'kubernetes.io/tls'
+  rules:
+  - apiGroups: [""]
+    apiVersions: [v1]
+    operations: [CREATE, UPDATE]
+    resources: [secrets]
+  clientConfig:
+    service:
+      name: {{ include "portcullis.fullname" $ }}-admission
+      namespace: {{ $.Release.Namespace }}
+      path: /core/v1/secrets
+{{- end }}
 {{- end }}
 {{- end }}

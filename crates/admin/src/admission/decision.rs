@@ -4,6 +4,8 @@
 //! expressions. It does so only for new problems: an update that leaves old ones unchanged, or repairs some of them,
 //! is allowed. Everything else, such as a missing Secret, is a warning.
 
+mod secrets;
+
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
@@ -12,7 +14,7 @@ use portcullis_settings::Settings;
 use portcullis_store::annotations::AnnotationOptions;
 use portcullis_store::budget::OVER_BUDGET;
 use portcullis_store::ingress::translate;
-use portcullis_store::objects::{Decoded, Diagnostics, Element, Ingress, Kind, Object, entries};
+use portcullis_store::objects::{Decoded, Diagnostics, Element, Ingress, Kind, Object, Secret, entries};
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Changes, Store, shared_variables};
 
@@ -33,7 +35,12 @@ pub struct AdmissionDecision {
 }
 
 /// The part of a review that needs no store, and thus does not delay the control loop.
-pub struct Candidate {
+pub enum Candidate {
+    Ingress(Box<IngressCandidate>),
+    Secret(Box<Secret>),
+}
+
+pub struct IngressCandidate {
     pub(super) routes: RouteSet,
     /// Set if `routes` lack variables that only the store knows.
     source: Option<Box<Ingress>>,
@@ -45,20 +52,39 @@ pub struct Candidate {
 impl Candidate {
     /// Moves the objects out of `review`. `None` if there is nothing to judge.
     pub fn take(review: &mut Review<'_>, annotation_options: &AnnotationOptions) -> Option<Self> {
+        if review.kind == Kind::Secret {
+            return secrets::decode(&review.candidate.take()?).map(|secret| Self::Secret(secret.into()));
+        }
         let decoding_before = review.before.take().map(|before| decode(&before).1).unwrap_or_default();
         let (ingress, decoding) = decode(&review.candidate.take()?);
         // Without a decoded class, the Ingress could belong to another controller.
         let ingress = ingress?;
         let routes = translate(&ingress, annotation_options);
         let source = shared_variables::are_read_by(&ingress).then(|| ingress.into());
-        Some(Self { routes, source, decoding, decoding_before })
+        Some(Self::Ingress(IngressCandidate { routes, source, decoding, decoding_before }.into()))
     }
 }
 
 /// `compiled` must be the last result for `store`, which is unchanged afterwards. `now` is in seconds since the Unix
 /// epoch.
 pub fn judge(
-    Candidate { routes, source, decoding, decoding_before }: Candidate,
+    candidate: Candidate,
+    store: &mut Store,
+    compiled: &Compiled,
+    settings: &Arc<Settings>,
+    now: i64,
+) -> AdmissionDecision {
+    match candidate {
+        Candidate::Ingress(ingress) => judge_ingress(*ingress, store, compiled, settings, now),
+        Candidate::Secret(secret) => AdmissionDecision {
+            refusals: Vec::new(),
+            warnings: secrets::review(*secret, store, compiled, settings, now),
+        },
+    }
+}
+
+fn judge_ingress(
+    IngressCandidate { routes, source, decoding, decoding_before }: IngressCandidate,
     store: &mut Store,
     compiled: &Compiled,
     settings: &Arc<Settings>,

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use portcullis_store::objects::Element;
+use portcullis_store::objects::{Element, Kind};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -20,6 +20,7 @@ const MAX_NAME_LENGTH: usize = 256;
 /// An AdmissionReview with a request.
 pub struct Review<'a> {
     pub uid: Cow<'a, str>,
+    pub kind: Kind,
     /// The new version of the object; `None` for a deletion or another kind.
     pub candidate: Option<Element<'a>>,
     /// The stored version of the object.
@@ -96,12 +97,20 @@ impl<'a> Review<'a> {
             return Err(ReviewError::Malformed);
         }
         let GroupVersionKind { group, version, kind } = &request.kind;
-        let ours = (group.as_str(), version.as_str(), kind.as_str())
-            == ("networking.k8s.io", "v1", "Ingress")
-            && matches!(&*request.operation, "CREATE" | "UPDATE");
+        let kind = match (group.as_str(), version.as_str(), kind.as_str()) {
+            ("networking.k8s.io", "v1", "Ingress") => Some(Kind::Ingress),
+            ("", "v1", "Secret") => Some(Kind::Secret),
+            _ => None,
+        };
+        let ours = kind.is_some() && matches!(&*request.operation, "CREATE" | "UPDATE");
         let present =
             |element: Option<Element<'a>>| element.filter(|element| ours && *element != Element::Null);
-        Ok(Self { uid: request.uid, candidate: present(request.object), before: present(request.old_object) })
+        Ok(Self {
+            uid: request.uid,
+            kind: kind.unwrap_or(Kind::Ingress),
+            candidate: present(request.object),
+            before: present(request.old_object),
+        })
     }
 
     pub fn answer(&self, decision: &AdmissionDecision) -> String {

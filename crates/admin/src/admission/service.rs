@@ -1,4 +1,4 @@
-//! HTTP handler of the webhook: one path, `POST` only, with limits for size and time.
+//! HTTP handler of the webhook: `POST` only, with limits for size and time.
 
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use super::listener::CONNECTIONS;
 use super::{AdmissionDecision, Candidate, Review, ReviewRequest};
 
 const PATH: &str = "/networking/v1/ingresses";
+const PATH_OF_SECRETS: &str = "/core/v1/secrets";
 /// From the request head to the decision; API servers wait 10 s by default.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Reviews that wait for their turn. The other connections are left for further namespaces.
@@ -39,7 +40,7 @@ impl Service {
 
     /// For any status other than 200, the failure policy of the API server applies.
     pub async fn answer(&self, request: Request<impl Body<Data = Bytes>>) -> Answer {
-        if request.uri().path() != PATH {
+        if ![PATH, PATH_OF_SECRETS].contains(&request.uri().path()) {
             return text(StatusCode::NOT_FOUND, format!("not found: the webhook is at {PATH}"));
         }
         if request.method() != Method::POST {
@@ -128,7 +129,8 @@ mod tests {
                     review.now_or_never().map(|it| statuses.push(it.status())).is_none()
                 });
                 assert!(reviews.is_empty());
-                judged.push(request.candidate.routes.name().namespace.to_string());
+                let Candidate::Ingress(candidate) = &request.candidate else { panic!("no Ingress") };
+                judged.push(candidate.routes.name().namespace.to_string());
                 request.decision.send(AdmissionDecision::default()).unwrap();
             }
         }

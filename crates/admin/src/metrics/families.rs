@@ -128,6 +128,12 @@ families! {
     INTERMEDIATE_EXPIRE_TIME: Gauge "portcullis_certificate_intermediate_expire_time_seconds"
         ["namespace", "class", "host", "secret_name", "identifier"]
         "Expiry of an intermediate certificate, in Unix seconds; only if that is before the expiry of the leaf.";
+    HELD: Gauge "portcullis_certificate_held" ["namespace", "secret_name", "reason"]
+        "1 for each certificate that stays in use because the gate holds its replacement.";
+    EXPIRY: Gauge "portcullis_expiry_time_seconds" ["kind", "namespace", "name", "subject", "issuer"]
+        "Expiry of each served chain, CA certificate, CRL and client certificate, in Unix seconds.";
+    EXPIRY_WARNING: Gauge "portcullis_expiry_warning_time_seconds" ["kind", "namespace", "name", "subject", "issuer"]
+        "When a CA certificate, CRL or client certificate is first reported as expiring, in Unix seconds.";
     VERDICTS: Gauge "portcullis_revocation_certificates" ["verdict"]
         "Certificates by the verdict of OCSP, CRL and ARI: unchecked, unknown, good, renewal_overdue, revocation_announced or revoked.";
     REPLACEMENT_NEEDED: Gauge "portcullis_certificate_replacement_needed"

@@ -141,11 +141,12 @@ impl Survey {
         }
         let verdicts = hosts.into_iter().map(|host| {
             let Tls { state: tls, certificate, problem, valid_until } = checks.tls(&host);
-            let mut problems: Vec<_> = problem.into_iter().chain(checks.requests(&host)).collect();
             let presented = checks.presented(&host);
-            problems.extend(
-                presented.iter().filter_map(|it| checks.rotation(&host.pattern, it, history, rotations)),
-            );
+            // What clients do comes before what the gate suspects.
+            let rejections =
+                presented.iter().filter_map(|it| checks.rotation(&host.pattern, it, history, rotations));
+            let mut problems: Vec<_> = rejections.chain(problem).collect();
+            problems.extend(checks.requests(&host));
             let mut explained_until = earlier(&host.pattern).map_or(0, |verdict| verdict.explained_until);
             if problems.iter().any(|problem| problem.state == State::Fails) {
                 explained_until = now + SETTLING;

@@ -2,6 +2,8 @@
 
 mod rotations;
 
+use std::sync::LazyLock;
+
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_compile::{Compiled, compile};
 use portcullis_settings::Settings;
@@ -84,8 +86,10 @@ fn ingress(name: &str, host: &str, service: &str) -> Event {
     apply("networking.k8s.io/v1", "Ingress", name, json!({ "spec": { "tls": [tls], "rules": [rule] } }))
 }
 
+static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("test"));
+
 fn secret(name: &str, host: &str) -> Event {
-    let pair = Authority::new("test").leaf(&[host]).issue();
+    let pair = AUTHORITY.leaf(&[host]).issue();
     let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
     apply("v1", "Secret", name, json!({ "type": "kubernetes.io/tls", "stringData": data }))
 }
@@ -182,8 +186,7 @@ fn the_admin_port_finds_what_a_partial_survey_has_missed() {
 /// Ten working hosts, of which `h0.example` has a backend of its own and a certificate that expires in 1,000 s.
 fn steady_gateway() -> Gateway {
     let mut gateway = Gateway::new();
-    let pair =
-        Authority::new("test").leaf(&["h0.example"]).valid(gateway.now - 1000, gateway.now + 1000).issue();
+    let pair = AUTHORITY.leaf(&["h0.example"]).valid(gateway.now - 1000, gateway.now + 1000).issue();
     let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
     let expiring = apply("v1", "Secret", "h0", json!({ "type": "kubernetes.io/tls", "stringData": data }));
     let others = (1..10).flat_map(|it| {

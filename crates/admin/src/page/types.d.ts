@@ -172,6 +172,16 @@ interface HostError {
   clients: { network: string; count: number }[];
 }
 
+interface Expiring {
+  kind: string;
+  object: string;
+  subject: string | null;
+  issuer: string;
+  not_before: string;
+  expires: string;
+  warning_from: string;
+}
+
 interface Certificate {
   names: string[];
   hosts: string[];
@@ -227,6 +237,6 @@ interface Answers {
   problems: { problems: Problem[]; diagnostics: Diagnostic[]; more: number; not_ready_because: string | null };
   explain: Explanation;
   changes: { changes: Change[] };
-  expiry: { weeks: number[]; weeks_soon: number[]; rows: number; certificates: Certificate[] };
+  expiry: { weeks: number[]; weeks_soon: number[]; rows: number; certificates: Certificate[]; others: Expiring[] };
   status: Status;
 }

@@ -13,9 +13,10 @@ use crate::names::kind::Kind;
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// The code that reports diagnostics and problems. `migrate` has reasons of its own.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "crates/admin/src",
     "crates/base/src/diagnostics.rs",
+    "crates/certs/src/gate.rs",
     "crates/certs/src/keys/error.rs",
     "crates/compile/src",
     "crates/settings/src/load",

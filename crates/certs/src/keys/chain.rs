@@ -11,7 +11,7 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 
 use super::error::{KeyPairError, KeyPairWarning, Part};
 use super::name::NameId;
-use super::{MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES, interned, pem};
+use super::{Algorithm, Lineage, MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES, interned, pem};
 
 /// The sorted chain and the fields of its leaf.
 pub(super) struct Chain {
@@ -24,38 +24,33 @@ pub(super) struct Chain {
     pub not_after: i64,
     /// Period in which leaf and intermediates are valid.
     pub accepted: Span,
-    /// The leaf's issuer, if the chain does not contain it and the leaf is not self-signed.
-    pub missing_issuer: Option<NameId>,
+    pub lineage: Lineage,
+    pub issuer_url: Option<String>,
     pub ocsp_responder: Option<String>,
+    pub has_crl: bool,
     pub must_staple: bool,
     pub lacks_client_auth: bool,
+    pub lacks_server_auth: bool,
 }
 
 impl Chain {
-    /// Parses the certificates of `text`. The leaf is the one with the public key `public`.
-    pub fn read(
-        text: &[u8],
+    /// Parses certificates in DER, each with its line number. The leaf is the one with the public key `public`.
+    pub fn of<'a>(
+        ders: impl Iterator<Item = (usize, &'a [u8])>,
         public: &[u8],
+        algorithm: Algorithm,
         warnings: &mut Vec<KeyPairWarning>,
     ) -> Result<Self, KeyPairError> {
-        let ders = decode(text, warnings)?;
-        let mut certificates = Vec::with_capacity(ders.len());
-        for (line, der) in &ders {
-            match X509Certificate::from_der(der) {
-                Ok(([], x509)) => {
-                    let (subject, issuer) = (NameId::of(x509.subject()), NameId::of(x509.issuer()));
-                    certificates.push(Certificate { line: *line, subject, issuer, x509 });
-                }
-                _ => return Err(KeyPairError::CertificateInvalid { line: *line }),
-            }
-        }
+        let certificates: Vec<_> =
+            ders.map(|(line, der)| Certificate::parse(line, der)).collect::<Result<_, _>>()?;
         let is_leaf = |c: &Certificate<'_>| c.x509.public_key().subject_public_key.data == public;
         let leaf = certificates.iter().position(is_leaf).ok_or(KeyPairError::KeyMismatch)?;
         let (chain, strangers) = order(certificates, leaf);
         warnings.extend(strangers.iter().map(|c| KeyPairWarning::UnrelatedCertificate { line: c.line }));
 
         let leaf = chain.first().ok_or(KeyPairError::CertificateMissing)?;
-        let validity = leaf.x509.validity();
+        let (validity, lineage) = (leaf.x509.validity(), Lineage::of(&chain, algorithm));
+        let usage = leaf.x509.extended_key_usage().ok().flatten().map(|it| it.value);
         Ok(Self {
             names: names(leaf, warnings)?,
             addresses: addresses(leaf),
@@ -63,21 +58,35 @@ impl Chain {
             not_before: validity.not_before.timestamp(),
             not_after: validity.not_after.timestamp(),
             accepted: accepted(&chain),
-            missing_issuer: missing_issuer(&chain),
-            ocsp_responder: ocsp_responder(leaf),
+            issuer_url: chain
+                .last()
+                .filter(|_| !lineage.is_complete)
+                .and_then(|top| access(top, &CA_ISSUERS)),
+            lineage,
+            ocsp_responder: access(leaf, &OCSP),
+            has_crl: extensions(leaf).any(|it| matches!(it, ParsedExtension::CRLDistributionPoints(_))),
             must_staple: must_staple(leaf),
-            lacks_client_auth: extensions(leaf)
-                .any(|it| matches!(it, ParsedExtension::ExtendedKeyUsage(usage) if !usage.client_auth)),
+            lacks_client_auth: usage.is_some_and(|usage| !usage.client_auth),
+            lacks_server_auth: usage.is_some_and(|usage| !usage.server_auth && !usage.any),
             certificates: to_serve(&chain),
         })
     }
 }
 
-struct Certificate<'a> {
+pub(super) struct Certificate<'a> {
     line: usize,
-    subject: NameId,
-    issuer: NameId,
-    x509: X509Certificate<'a>,
+    pub subject: NameId,
+    pub issuer: NameId,
+    pub x509: X509Certificate<'a>,
+}
+
+impl<'a> Certificate<'a> {
+    pub fn parse(line: usize, der: &'a [u8]) -> Result<Self, KeyPairError> {
+        let Ok(([], x509)) = X509Certificate::from_der(der) else {
+            return Err(KeyPairError::CertificateInvalid { line });
+        };
+        Ok(Self { line, subject: NameId::of(x509.subject()), issuer: NameId::of(x509.issuer()), x509 })
+    }
 }
 
 /// First and last second, in Unix time.
@@ -112,12 +121,7 @@ fn accepted(chain: &[Certificate<'_>]) -> Span {
     spans.first().copied().unwrap_or(ALWAYS)
 }
 
-fn missing_issuer(chain: &[Certificate<'_>]) -> Option<NameId> {
-    let [leaf] = chain else { return None };
-    (!is_self_issued(leaf)).then_some(leaf.issuer)
-}
-
-fn is_self_issued(certificate: &Certificate<'_>) -> bool {
+pub(super) fn is_self_issued(certificate: &Certificate<'_>) -> bool {
     certificate.subject == certificate.issuer
 }
 
@@ -167,19 +171,24 @@ fn order(certificates: Vec<Certificate<'_>>, leaf: usize) -> (Vec<Certificate<'_
 
 /// Compares names and, if both exist, key identifiers (RFC 5280, section 4.2.1.1). Does not verify signatures;
 /// clients do.
-fn may_have_issued(issuer: &Certificate<'_>, child: &Certificate<'_>) -> bool {
-    let named = issuer.subject == child.issuer;
+pub(super) fn may_have_issued(issuer: &Certificate<'_>, child: &Certificate<'_>) -> bool {
+    if issuer.subject != child.issuer {
+        return false;
+    }
     let own = extensions(issuer).find_map(|extension| match extension {
         ParsedExtension::SubjectKeyIdentifier(key) => Some(key.0),
         _ => None,
     });
-    let wanted = extensions(child).find_map(|extension| match extension {
+    own.zip(key_identifier_of_issuer(child)).is_none_or(|(own, wanted)| own == wanted)
+}
+
+pub(super) fn key_identifier_of_issuer<'a>(child: &'a Certificate<'_>) -> Option<&'a [u8]> {
+    extensions(child).find_map(|extension| match extension {
         ParsedExtension::AuthorityKeyIdentifier(authority) => {
             authority.key_identifier.as_ref().map(|key| key.0)
         }
         _ => None,
-    });
-    named && own.zip(wanted).is_none_or(|(own, wanted)| own == wanted)
+    })
 }
 
 /// Copies the leaf; other certificates are shared between chains.
@@ -255,14 +264,16 @@ pub fn serial(bytes: &[u8]) -> String {
 }
 
 const OCSP: Oid<'_> = oid!(1.3.6.1.5.5.7.48.1);
+const CA_ISSUERS: Oid<'_> = oid!(1.3.6.1.5.5.7.48.2);
 const TLS_FEATURE: Oid<'_> = oid!(1.3.6.1.5.5.7.1.24);
 
-fn ocsp_responder(leaf: &Certificate<'_>) -> Option<String> {
-    let access = extensions(leaf).find_map(|extension| match extension {
+/// A URL of the authority information access (RFC 5280, section 4.2.2.1).
+fn access(certificate: &Certificate<'_>, method: &Oid<'_>) -> Option<String> {
+    let access = extensions(certificate).find_map(|extension| match extension {
         ParsedExtension::AuthorityInfoAccess(access) => Some(access),
         _ => None,
     })?;
-    let urls = access.iter().filter(|d| d.access_method == OCSP).filter_map(|d| match d.access_location {
+    let urls = access.iter().filter(|d| d.access_method == *method).filter_map(|d| match d.access_location {
         GeneralName::URI(url) => Some(url),
         _ => None,
     });

@@ -11,6 +11,7 @@ pub struct ClientKeys(u8);
 
 impl ClientKeys {
     pub const NONE: Self = Self(0);
+    pub const ALL: Self = Self(u8::MAX);
 
     /// The key types that can sign with one of `schemes`.
     pub fn of_schemes(schemes: &[SignatureScheme]) -> Self {

@@ -35,6 +35,8 @@ pub enum KeyPairError {
         "PKCS #12 is not supported: convert the file to PEM with `openssl pkcs12 -nodes -in FILE -out NAME.pem`"
     )]
     Pkcs12(Part),
+    #[error("the signing key supports no scheme of RSA, ECDSA (P-256, P-384, P-521), Ed25519 or ML-DSA")]
+    SignerUnsupported,
     #[error("the RSA key has {bits} bits: at least 2048 are required")]
     WeakKey { bits: usize },
     #[error("the RSA key has {bits} bits: at most 4096 are supported")]
@@ -58,7 +60,7 @@ impl KeyPairError {
             Self::KeyMissing | Self::Swapped => "KeyMissing",
             Self::KeyInvalid { .. } => "KeyInvalid",
             Self::KeyEncrypted { .. } => "KeyEncrypted",
-            Self::KeyUnsupported { .. } | Self::Pkcs12(_) => "KeyUnsupported",
+            Self::KeyUnsupported { .. } | Self::Pkcs12(_) | Self::SignerUnsupported => "KeyUnsupported",
             Self::WeakKey { .. } => "WeakKey",
             Self::KeyTooLarge { .. } => "KeyTooLarge",
             Self::KeyMismatch => "KeyMismatch",
@@ -78,6 +80,7 @@ impl KeyPairError {
             | Self::KeyInvalid { .. }
             | Self::KeyEncrypted { .. }
             | Self::KeyUnsupported { .. }
+            | Self::SignerUnsupported
             | Self::WeakKey { .. }
             | Self::KeyTooLarge { .. }
             | Self::KeyMismatch => Part::Key,

@@ -19,6 +19,10 @@ impl NameId {
         });
         Self(sha256([parts.collect::<Vec<_>>().as_flattened()].into_iter()))
     }
+
+    pub fn short(self) -> u64 {
+        self.0.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+    }
 }
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> [u8; 32] {

@@ -133,13 +133,14 @@ enum Kind {
     MlDsa,
 }
 
-fn algorithm_of(key: &dyn SigningKey) -> Option<Algorithm> {
+pub(super) fn algorithm_of(key: &dyn SigningKey) -> Option<Algorithm> {
     let schemes = [
         (SignatureScheme::ECDSA_NISTP256_SHA256, Algorithm::EcdsaP256),
         (SignatureScheme::ECDSA_NISTP384_SHA384, Algorithm::EcdsaP384),
         (SignatureScheme::ECDSA_NISTP521_SHA512, Algorithm::EcdsaP521),
         (SignatureScheme::ED25519, Algorithm::Ed25519),
         (SignatureScheme::RSA_PSS_SHA256, Algorithm::Rsa),
+        (SignatureScheme::RSA_PKCS1_SHA256, Algorithm::Rsa),
         (SignatureScheme::ML_DSA_44, Algorithm::MlDsa44),
         (SignatureScheme::ML_DSA_65, Algorithm::MlDsa65),
         (SignatureScheme::ML_DSA_87, Algorithm::MlDsa87),
@@ -147,7 +148,7 @@ fn algorithm_of(key: &dyn SigningKey) -> Option<Algorithm> {
     schemes.into_iter().find(|(scheme, _)| key.choose_scheme(&[*scheme]).is_some()).map(|(_, found)| found)
 }
 
-fn public_bits(key: &SubjectPublicKeyInfoDer<'_>) -> Option<Vec<u8>> {
+pub(super) fn public_bits(key: &SubjectPublicKeyInfoDer<'_>) -> Option<Vec<u8>> {
     let (_, key) = SubjectPublicKeyInfo::from_der(key.as_ref()).ok()?;
     Some(key.subject_public_key.data.to_vec())
 }

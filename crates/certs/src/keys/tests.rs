@@ -1,5 +1,7 @@
 use proptest::prelude::*;
 
+use x509_parser::prelude::{FromDer, X509Certificate};
+
 use super::*;
 use crate::testing::certificates::{Authority, PemPair};
 
@@ -220,7 +222,6 @@ fn issuers_are_found_by_the_meaning_of_their_names() {
     let (ca_key, key) = (rcgen::KeyPair::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
     let issuer = Issuer::new(named("Issuing CA".into()), &ca_key);
     let leaf = named("a.test".into()).signed_by(&key, &issuer).unwrap().pem();
-    let alone = parse(&leaf, &key.serialize_pem()).unwrap();
     for (subject, is_issuer) in [
         (DnValue::PrintableString("Issuing CA".try_into().unwrap()), true),
         (DnValue::BmpString("Issuing CA".try_into().unwrap()), true),
@@ -231,7 +232,7 @@ fn issuers_are_found_by_the_meaning_of_their_names() {
     ] {
         let ca = named(subject.clone()).self_signed(&ca_key).unwrap().pem();
         let pair = parse(&format!("{leaf}{ca}"), &key.serialize_pem()).unwrap();
-        assert_eq!([pair.issuer().is_some(), alone.lacks_issuer_of(&pair)], [is_issuer; 2], "{subject:?}");
+        assert_eq!(pair.issuer().is_some(), is_issuer, "{subject:?}");
         assert_eq!(
             crate::ocsp::certificate::OcspFacts::read(&pair.certified.cert).issuer.is_some(),
             is_issuer

@@ -1,8 +1,9 @@
 use std::fmt;
 
-use crate::keys::KeyPairError;
+use crate::gate::Flaw;
+use crate::keys::{KeyPairError, Part};
 
-/// An invalid certificate, private key or setting.
+/// An invalid certificate, private key or setting, or a renewal that clients may reject.
 ///
 /// The message says what is wrong and where. It never contains key material, so it can be logged.
 #[derive(Clone)]
@@ -12,6 +13,61 @@ pub struct Error(pub(super) Cause);
 pub(super) enum Cause {
     KeyPair(KeyPairError),
     Cidr(String),
+    Flaw(Flaw),
+    NameMissing(String),
+}
+
+/// The kind of an [`Error`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The chain is missing, malformed or too large.
+    InvalidCertificate,
+    /// The private key is missing, malformed, encrypted or unsupported.
+    InvalidKey,
+    /// The key belongs to none of the certificates.
+    KeyMismatch,
+    /// A value of [`OcspSettings`](crate::OcspSettings) is invalid.
+    InvalidSetting,
+    /// The leaf or an intermediate has expired.
+    Expired,
+    /// The leaf or an intermediate is not valid yet.
+    NotYetValid,
+    /// The OCSP responder reports the certificate as revoked.
+    Revoked,
+    /// A name of the predecessor is not covered.
+    NameMissing,
+    /// The extended key usage lacks `serverAuth`.
+    NotForServers,
+    /// The chain lacks the issuer of its leaf.
+    IntermediateMissing,
+    /// The certificate is from a staging CA, or a temporary one of cert-manager.
+    TestIssuer,
+    /// The chain leads to another root that is not public, or the certificate is self-signed after an issued one.
+    RootChanged,
+    /// The key is of another type than that of the predecessor.
+    KeyTypeChanged,
+}
+
+impl Error {
+    /// Returns the kind, which unlike the message is the same in later releases.
+    pub fn kind(&self) -> ErrorKind {
+        match &self.0 {
+            Cause::KeyPair(KeyPairError::KeyMismatch) => ErrorKind::KeyMismatch,
+            Cause::KeyPair(error) if error.part() == Part::Key => ErrorKind::InvalidKey,
+            Cause::KeyPair(_) => ErrorKind::InvalidCertificate,
+            Cause::Cidr(_) => ErrorKind::InvalidSetting,
+            Cause::NameMissing(_) => ErrorKind::NameMissing,
+            Cause::Flaw(Flaw::Expired) => ErrorKind::Expired,
+            Cause::Flaw(Flaw::NotYetValid) => ErrorKind::NotYetValid,
+            Cause::Flaw(Flaw::Revoked) => ErrorKind::Revoked,
+            Cause::Flaw(Flaw::NotForServers) => ErrorKind::NotForServers,
+            Cause::Flaw(Flaw::Staging | Flaw::Temporary) => ErrorKind::TestIssuer,
+            Cause::Flaw(Flaw::IntermediateMissing | Flaw::UnknownIssuer) => ErrorKind::IntermediateMissing,
+            Cause::Flaw(Flaw::OtherRoot | Flaw::SelfSigned) => ErrorKind::RootChanged,
+            Cause::Flaw(Flaw::KeyTypeLost) => ErrorKind::KeyTypeChanged,
+        }
+    }
 }
 
 impl fmt::Display for Error {
@@ -21,6 +77,8 @@ impl fmt::Display for Error {
             Cause::Cidr(text) => {
                 write!(f, "{text:?} is not a network such as 10.0.0.0/8, 10.1.2.3/32 or fd00::/8")
             }
+            Cause::Flaw(flaw) => write!(f, "the new certificate {}", flaw.predicate()),
+            Cause::NameMissing(name) => write!(f, "the new certificate does not cover {name}"),
         }
     }
 }

@@ -10,6 +10,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
+use rustls::server::ResolvesServerCert;
 use tokio::sync::mpsc;
 
 use super::key_pair::KeyPair;
@@ -118,6 +119,27 @@ impl Inventory {
         pairs.iter().for_each(|pair| self.retain(pair));
         let replaced = std::mem::replace(&mut self.table.default, pairs.into());
         replaced.iter().for_each(|pair| self.release(pair));
+    }
+
+    pub fn set_fallback(&mut self, fallback: Option<Arc<dyn ResolvesServerCert>>) {
+        self.table.fallback = fallback;
+    }
+
+    /// Replaces `old` wherever it is used. If it is not, inserts `new`.
+    pub fn renew(&mut self, old: &KeyPair, new: &KeyPair, now: i64) {
+        let is_default = self.table.default.contains(old);
+        if is_default {
+            let pairs = self.table.default.iter().map(|it| if it == old { new } else { it });
+            self.set_default(pairs.cloned().collect());
+        }
+        if !is_default || self.sequence_numbers.contains_key(old) {
+            self.replace(old, new.clone(), now);
+        }
+    }
+
+    pub fn is_revoked(&self, pair: &KeyPair) -> bool {
+        let leaf = self.leaves.get(&pair.inner().fingerprint);
+        leaf.is_some_and(|leaf| leaf.status.state == ocsp::OcspState::Revoked)
     }
 
     pub fn pairs(&self) -> Vec<KeyPair> {
@@ -283,12 +305,7 @@ fn candidates(algorithms: &BTreeMap<Algorithm, Inserted>, now: i64) -> Candidate
 
 /// Lower is preferred. Curves and parameter sets are equal, so that a renewal can change them.
 fn preference(pair: &KeyPair) -> u8 {
-    match pair.inner().algorithm {
-        Algorithm::MlDsa44 | Algorithm::MlDsa65 | Algorithm::MlDsa87 => 0,
-        Algorithm::EcdsaP256 | Algorithm::EcdsaP384 | Algorithm::EcdsaP521 => 1,
-        Algorithm::Ed25519 => 2,
-        Algorithm::Rsa => 3,
-    }
+    pair.inner().algorithm.family()
 }
 
 /// Like `HashMap::retain`, for one key.

@@ -3,7 +3,10 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustls::pki_types::CertificateDer;
+use portcullis_base::pem;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SigningKey};
+use zeroize::Zeroizing;
 
 use super::error::{Cause, Error};
 use crate::keys;
@@ -47,11 +50,44 @@ impl KeyPair {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn parse(chain: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Result<Self, Error> {
-        let pair = keys::KeyPair::parse(chain.as_ref(), key.as_ref());
-        let pair = pair.map_err(|error| Error(Cause::KeyPair(error)))?;
+        Self::checked(keys::KeyPair::parse(chain.as_ref(), key.as_ref()))
+    }
+
+    /// Like [`parse`](Self::parse), for the types of rustls.
+    ///
+    /// # Errors
+    ///
+    /// As for `parse`.
+    pub fn from_der(chain: &[CertificateDer<'_>], key: &PrivateKeyDer<'_>) -> Result<Self, Error> {
+        let label = match key {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        let chain: String = chain.iter().map(|der| pem::encode("CERTIFICATE", der)).collect();
+        Self::parse(chain, Zeroizing::new(pem::encode(label, key.secret_der())))
+    }
+
+    /// Combines a chain with any signer, such as a key in an HSM or of another crypto provider.
+    ///
+    /// If `key` does not return its [public key](SigningKey::public_key), the leaf must be the first certificate, and
+    /// that it matches is not checked.
+    ///
+    /// # Errors
+    ///
+    /// A certificate is malformed, or the key is of an unsupported type or matches no certificate.
+    pub fn from_signing_key(chain: &[CertificateDer<'_>], key: Arc<dyn SigningKey>) -> Result<Self, Error> {
+        Self::checked(keys::KeyPair::with_signer(chain, key))
+    }
+
+    fn checked(pair: Result<keys::KeyPair, keys::KeyPairError>) -> Result<Self, Error> {
+        pair.map(Self::new).map_err(|error| Error(Cause::KeyPair(error)))
+    }
+
+    pub(super) fn new(pair: keys::KeyPair) -> Self {
         let request =
             pair.ocsp_responder.as_ref().and_then(|_| StapleRequest::of(&pair.certified.cert, "".into()));
-        Ok(Self(Arc::new(Parsed { pair, request })))
+        Self(Arc::new(Parsed { pair, request }))
     }
 
     /// The DNS names of the leaf in lower case, or its common name if it has no subject alternative names.
@@ -83,6 +119,15 @@ impl KeyPair {
 
     pub(super) fn request(&self) -> Option<&StapleRequest> {
         self.0.request.as_ref()
+    }
+}
+
+impl TryFrom<CertifiedKey> for KeyPair {
+    type Error = Error;
+
+    /// Ignores its OCSP response.
+    fn try_from(certified: CertifiedKey) -> Result<Self, Error> {
+        Self::from_signing_key(&certified.cert, certified.key)
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostName;
 use portcullis_base::shared_map::SharedMap;
+use rustls::server::ResolvesServerCert;
 use rustls::sign::CertifiedKey;
 
 use super::key_pair::KeyPair;
@@ -20,9 +21,17 @@ pub struct Table {
     pub wildcard: SharedMap<HostName, Candidates>,
     pub default: Candidates,
     pub staples: Staples,
+    pub fallback: Option<Arc<dyn ResolvesServerCert>>,
 }
 
 impl Table {
+    /// The fallback, if no certificate has the name.
+    pub fn fallback_for(&self, sni: Option<&str>) -> Option<&dyn ResolvesServerCert> {
+        let is_unknown =
+            || sni.is_none_or(|sni| map::find(&self.exact, &self.wildcard, sni).next().is_none());
+        self.fallback.as_deref().filter(|_| is_unknown())
+    }
+
     /// `sni` must be canonical, `now` is in Unix seconds. Validity is checked here, so that a certificate takes over
     /// on time without a background task.
     pub fn resolve(&self, sni: Option<&str>, client: ClientKeys, now: u64) -> Option<&Arc<CertifiedKey>> {

@@ -302,7 +302,7 @@ impl OcspTask {
         let body = result.as_ref().ok().cloned();
         let result = result.map_err(Into::into).and_then(|body| slot.entry.verify(&body, now.as_secs()));
         let label = result.as_ref().map_or_else(|failure| failure.label(), |_| "good");
-        self.environment.metrics.count(label, attempt.started.elapsed());
+        (self.environment.observe)(label, attempt.started.elapsed());
         if let Err(failure) = &result {
             tracing::debug!(namespace = %slot.entry.wanted.namespace, %failure, "no OCSP staple");
         }

@@ -186,9 +186,40 @@ impl Leaf<'_> {
 
     /// Adds an OCSP responder (RFC 5280, section 4.2.2.1).
     #[must_use]
-    pub fn ocsp_responder(mut self, url: &str) -> Self {
+    pub fn ocsp_responder(self, url: &str) -> Self {
+        self.access(1, url)
+    }
+
+    /// Adds the URL of the issuer's certificate, in place of a responder.
+    #[must_use]
+    pub fn issuer_url(self, url: &str) -> Self {
+        self.access(2, url)
+    }
+
+    /// Adds an empty list of signed certificate timestamps, which marks the certificates of public CAs.
+    #[must_use]
+    pub fn logged(mut self) -> Self {
+        let extension =
+            CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 11129, 2, 4, 2], vec![4, 2, 0, 0]);
+        self.params.custom_extensions.push(extension);
+        self
+    }
+
+    #[must_use]
+    pub fn only_for_clients(mut self) -> Self {
+        self.params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        self
+    }
+
+    pub fn self_signed(self) -> PemPair {
+        let (key, params) = (generate(self.algorithm), self.common_name("self-signed").params);
+        let leaf_pem = params.self_signed(&key).expect("a leaf").pem();
+        PemPair { leaf_pem, chain_pem: String::new(), key_pem: key.serialize_pem() }
+    }
+
+    fn access(mut self, method: u8, url: &str) -> Self {
         let length = u8::try_from(url.len()).expect("a short URL");
-        let identifier = [6, 8, 0x2b, 6, 1, 5, 5, 7, 0x30, 1];
+        let identifier = [6, 8, 0x2b, 6, 1, 5, 5, 7, 0x30, method];
         let mut access = identifier.to_vec();
         access.extend([0x86, length]);
         access.extend(url.as_bytes());
@@ -263,6 +294,11 @@ impl PemPair {
     /// Content of `tls.crt`.
     pub fn certificates_pem(&self) -> String {
         format!("{}{}", self.leaf_pem, self.chain_pem)
+    }
+
+    #[must_use]
+    pub fn without_chain(self) -> Self {
+        Self { chain_pem: String::new(), ..self }
     }
 
     pub fn parse(&self) -> KeyPair {

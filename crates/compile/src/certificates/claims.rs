@@ -1,7 +1,7 @@
 //! Resolution of claims. A claim is a reference to a Secret as the certificate of a host.
 //!
 //! The result is the certificate of the Secret, or the previous one if the Secret is missing, invalid, does not cover
-//! the host or has a worse certificate. Each problem is reported.
+//! the host or does not pass the gate. Each problem is reported.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,13 +9,14 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::gate::{Choice, Flaw};
 use portcullis_certs::keys::{Algorithm, KeyPair};
-use portcullis_certs::map::{Awaited, Binding, Certificate, HostCertificates};
-use portcullis_store::Store;
+use portcullis_certs::map::{Awaited, Binding, Certificate, Hold, HostCertificates};
+use portcullis_store::Unreadable;
 use portcullis_store::objects::{Kind, Secret, SecretOrigin};
 use portcullis_store::routes::RouteSet;
 
-use super::StapleWaits;
+use super::gate::{Gate, RECHECK, is_issued};
 use super::validity::{date, limiting_certificate, validity_at};
 
 /// Origin of the reference.
@@ -25,7 +26,7 @@ pub(super) enum Claimant<'a> {
     Routes { set: &'a Arc<RouteSet>, entry: usize },
     /// A PEM file, through its own DNS names.
     PemPair,
-    /// The setting `default-ssl-certificate`.
+    /// The setting `default-ssl-certificate`, or a listener.
     Default,
 }
 
@@ -80,14 +81,12 @@ enum Cause {
 
 /// Resolves all claims for one host, or for the default certificate, and collects diagnostics.
 pub(super) struct Resolver<'a> {
-    pub store: &'a Store,
-    /// `None` for the default certificate.
+    pub gate: &'a Gate<'a>,
+    /// `None` if the names of the certificates do not matter.
     host: Option<&'a HostPattern>,
     pub previous: Option<&'a Arc<HostCertificates>>,
     /// How many seconds the certificate of a deleted Secret stays in use; `None` is unlimited.
     grace: Option<i64>,
-    waits: StapleWaits,
-    pub now: i64,
     awaited: Vec<Awaited>,
     pub diagnostics: Vec<Diagnostic>,
     pub recheck_at: Option<i64>,
@@ -95,15 +94,20 @@ pub(super) struct Resolver<'a> {
 
 impl<'a> Resolver<'a> {
     pub fn new(
-        store: &'a Store,
+        gate: &'a Gate<'a>,
         host: Option<&'a HostPattern>,
         previous: Option<&'a Arc<HostCertificates>>,
-        grace: Option<i64>,
-        waits: StapleWaits,
-        now: i64,
     ) -> Self {
         let (awaited, diagnostics) = (Vec::new(), Vec::new());
-        Self { store, host, previous, grace, waits, now, awaited, diagnostics, recheck_at: None }
+        Self {
+            gate,
+            host,
+            previous,
+            grace: host.map(|_| gate.grace()),
+            awaited,
+            diagnostics,
+            recheck_at: None,
+        }
     }
 
     /// Whether a claim without this host applies to it: the certificate covers the host, or was used for it before. If
@@ -125,79 +129,78 @@ impl<'a> Resolver<'a> {
     /// The key type of the claim's certificate if that covers `host`, otherwise of its previous one.
     pub fn algorithm_for(&self, claim: &Claim<'_>, host: &HostPattern) -> Option<Algorithm> {
         let secret = claim.secret.as_ref()?;
-        let current = self.store.secret(secret).and_then(|secret| secret.pair.as_ref()?.as_ref().ok());
+        let current = self.gate.store.secret(secret).and_then(|secret| secret.key_pair());
         let previous = || self.served(secret).next().map(|binding| &binding.certificate.pair);
         current.filter(|pair| pair.covers(host)).or_else(previous).map(|pair| pair.algorithm)
     }
 
-    /// At most one certificate, unless several previous ones are the fallback.
+    /// At most one certificate, unless several previous ones are the fallback. Empty if other claims keep the host.
     pub fn resolve(&mut self, claim: &Claim<'_>) -> Vec<Binding> {
-        let pair = match self.look_up(claim) {
-            Ok(pair) => pair,
+        let (secret, pair) = match self.look_up(claim) {
+            Ok(found) => found,
             Err(refusal) => return self.keep_despite(claim, &refusal),
         };
         let fresh = self.bind(claim, pair);
-        let is_early = self.now < pair.accepted_from;
-        if is_early {
+        if self.gate.now < pair.accepted_from {
             self.recheck(pair.accepted_from);
         }
-        let mut kept = self.last_good(claim);
-        kept.retain(|binding| self.is_valid(binding));
-        let (severity, reason, why) = if is_early {
-            let what = limiting_certificate(pair.accepted_from > pair.not_before);
-            let why = format!("{what} of {claim} is not valid before {}", date(pair.accepted_from));
-            (Severity::Warning, "CandidateNotYetValid", why)
-        } else if !is_valid(pair, self.now) {
-            let what = limiting_certificate(pair.accepted_until < pair.not_after);
-            let why = format!("{what} of {claim} expired on {}", date(pair.accepted_until));
-            (Severity::Error, "CandidateExpired", why)
-        } else if kept.iter().any(|binding| pair.lacks_issuer_of(&binding.certificate.pair)) {
-            let why = format!(
-                "the chain of {claim} lacks the intermediate certificate that issued its first certificate"
-            );
-            (Severity::Error, "IntermediateMissing", why)
-        } else {
-            return self.hold_back(claim, &fresh).unwrap_or_else(|| vec![fresh]);
-        };
-        if kept.is_empty() {
-            return vec![fresh];
-        }
-        self.report(claim, severity, reason, format!("{why}: the previous certificate stays in use"));
-        kept
-    }
-
-    /// The previous certificate of a PEM file that no longer covers the host, until it expires.
-    pub fn keep_overwritten(&mut self, claim: &Claim<'_>) -> Vec<Binding> {
-        let Err(refusal) = self.look_up(claim) else { return Vec::new() };
-        let mut kept = self.keep_despite(claim, &refusal);
-        kept.retain(|binding| self.is_valid(binding));
-        if !kept.is_empty() {
-            let message = format!(
-                "{}; the previous certificate stays in use until the gateway stops: add a file for this host",
-                refusal.message
-            );
-            self.report(claim, Severity::Warning, refusal.reason, message);
-        }
-        kept
-    }
-
-    /// The previous certificates, while `fresh` waits for its first staple; `None` if it does not wait.
-    fn hold_back(&mut self, claim: &Claim<'_>, fresh: &Binding) -> Option<Vec<Binding>> {
-        let pair = &fresh.certificate.pair;
-        let known = self.store.staple(&pair.fingerprint);
-        let wait = self.waits.wait_of(pair, known.map(|status| &**status))?;
         if self.bindings().any(|binding| Arc::ptr_eq(&binding.certificate, &fresh.certificate)) {
-            return None;
+            let is_stale = self.gate.store.unreadable().secrets.contains(secret);
+            return vec![Binding { hold: is_stale.then_some(Hold::Unreadable), ..fresh }];
         }
         let mut kept = self.last_good(claim);
-        kept.retain(|binding| self.is_valid(binding));
-        let waiting =
-            self.awaited_before().find(|awaited| awaited.certificate.secret == fresh.certificate.secret);
-        let since = waiting.map_or(self.now, |awaited| awaited.since);
-        let until = since.saturating_add(wait);
-        if kept.is_empty() || self.now >= until {
-            return None;
+        kept.retain(|binding| self.gate.is_good(binding));
+        let choice = if kept.is_empty() {
+            self.choose_beside_others(claim, secret, pair)
+        } else {
+            self.gate.choose(&kept, secret, pair)
+        };
+        let (flaw, until) = match choice {
+            Choice::Hold { flaw, until } => (flaw, until),
+            Choice::Serve(_) if self.waits(claim, &fresh, &kept) => return kept,
+            Choice::Serve(flaw) => {
+                flaw.zip(kept.first())
+                    .into_iter()
+                    .for_each(|(flaw, it)| self.gate.raise(flaw, &it.certificate.pair, pair));
+                return vec![fresh];
+            }
+        };
+        // Otherwise its status would be dropped, or its issuer not downloaded.
+        if matches!(flaw, Flaw::Revoked | Flaw::IntermediateMissing | Flaw::UnknownIssuer) {
+            self.awaited.push(Awaited { since: self.waiting_since(&fresh), certificate: fresh.certificate });
         }
+        self.recheck(until.saturating_add(1));
+        let (what, advice) = (describe(flaw, claim, pair), self.gate.advice(secret));
+        let message =
+            format!("{what}: the previous certificate stays in use until {}; {advice}", date(until));
+        self.report(claim, Severity::Error, flaw.reason(), message);
+        kept.into_iter().map(|binding| binding.held(Hold::Replacement(flaw.reason()))).collect()
+    }
+
+    /// For a claim that has served nothing yet, while other ones have. Among those, the valid ones win anyway, and they
+    /// may well have different roots and keys.
+    fn choose_beside_others(&self, claim: &Claim<'_>, secret: &ObjectName, pair: &KeyPair) -> Choice {
+        let namespace = |ingress: Option<&ObjectName>| ingress.map(|it| it.namespace.clone());
+        let is_of_owner = |it: &&Binding| {
+            namespace(it.ingress.as_ref()).zip(namespace(claim.ingress())).is_none_or(|(a, b)| a == b)
+        };
+        let others: Vec<_> =
+            self.bindings().filter(is_of_owner).filter(|it| self.gate.is_good(it)).cloned().collect();
+        match self.gate.choose(&others, secret, pair) {
+            hold @ Choice::Hold { flaw, .. }
+                if flaw == Flaw::Revoked || Flaw::inherent(pair) == Some(flaw) =>
+            {
+                hold
+            }
+            _ => Choice::Serve(None),
+        }
+    }
+
+    /// Whether `kept` stay while `fresh` is checked.
+    fn waits(&mut self, claim: &Claim<'_>, fresh: &Binding, kept: &[Binding]) -> bool {
+        let (pair, since) = (&fresh.certificate.pair, self.waiting_since(fresh));
+        let until = kept.first().and_then(|_| self.gate.wait_of(pair)).map(|wait| since.saturating_add(wait));
+        let Some(until) = until.filter(|until| self.gate.now < *until) else { return false };
         self.recheck(until);
         self.awaited.push(Awaited { certificate: fresh.certificate.clone(), since });
         if pair.must_staple {
@@ -208,7 +211,17 @@ impl<'a> Resolver<'a> {
             );
             self.report(claim, Severity::Info, "AwaitingStaple", message);
         }
-        Some(kept)
+        true
+    }
+
+    fn waiting_since(&self, fresh: &Binding) -> i64 {
+        let mut before = self.awaited_before().filter(|it| it.certificate.secret == fresh.certificate.secret);
+        // The successor of a revoked certificate gets its own time.
+        let waiting = before.find(|it| {
+            Arc::ptr_eq(&it.certificate, &fresh.certificate)
+                || !self.gate.store.is_revoked(&it.certificate.pair.fingerprint)
+        });
+        waiting.map_or(self.gate.now, |awaited| awaited.since)
     }
 
     /// Combines certificates for a host. Invalid ones are used only if there is no valid one. Returns the previous
@@ -238,44 +251,43 @@ impl<'a> Resolver<'a> {
             .bindings()
             .find(|b| b.certificate.secret.is_none() && Arc::ptr_eq(&b.certificate.pair, pair));
         let new = || Arc::new(Certificate { pair: pair.clone(), secret: None, handshakes: Arc::default() });
-        let certificate = known.map_or_else(new, |known| known.certificate.clone());
-        Binding { certificate, ingress: None, missing_since: None }
+        Binding::new(known.map_or_else(new, |known| known.certificate.clone()), None)
     }
 
     /// PEM files whose certificates the host uses now.
     pub fn previous_pem_pairs(&self) -> impl Iterator<Item = ObjectName> {
-        let unnamed = self.bindings().filter(|binding| binding.ingress.is_none());
+        let unnamed = self.bindings().filter(|binding| binding.ingress.is_none() && !binding.is_leftover());
         unnamed.filter_map(|binding| binding.certificate.secret.clone())
     }
 
     pub fn is_valid(&self, binding: &Binding) -> bool {
-        is_valid(&binding.certificate.pair, self.now)
+        is_valid(&binding.certificate.pair, self.gate.now)
     }
 
-    fn look_up(&self, claim: &Claim<'_>) -> Result<&'a Arc<KeyPair>, Refusal> {
-        let secret = claim.secret.as_ref().and_then(|name| self.store.secret(name));
+    fn look_up(&self, claim: &Claim<'_>) -> Result<(&'a ObjectName, &'a Arc<KeyPair>), Refusal> {
+        let secret = claim.secret.as_ref().and_then(|name| self.gate.store.secret(name));
         // By now, a Secret from a manifest may have this name, but it is not used for its DNS names.
         let is_meant = |secret: &&Arc<Secret>| {
             !matches!(claim.claimant, Claimant::PemPair) || secret.origin == SecretOrigin::PemPair
         };
         let secret = secret.filter(is_meant);
-        let (cause, reason, message) = match secret.map(|secret| &secret.pair) {
-            Some(Some(Ok(pair))) => match self.host {
+        let (cause, reason, message) = match secret.map(|secret| (&secret.metadata.name, &secret.pair)) {
+            Some((name, Some(Ok(pair)))) => match self.host {
                 Some(host) if !is_for(claim, pair, host) => {
                     let names = names_of(pair);
                     let message = format!("the certificate of {claim} does not cover {host}: {names}");
                     (Cause::OtherHost, "HostMismatch", message)
                 }
-                _ => return Ok(pair),
+                _ => return Ok((name, pair)),
             },
-            Some(Some(Err(error))) => {
+            Some((_, Some(Err(error)))) => {
                 (Cause::Unusable, error.reason(), format!("{claim} is invalid: {error}"))
             }
-            Some(None) => {
+            Some((_, None)) => {
                 let message = format!("{claim} has no certificate: tls.crt and tls.key are missing");
                 (Cause::Unusable, "KeyPairMissing", message)
             }
-            None if claim.secret.as_ref().is_some_and(|secret| secret.namespace.is_empty()) => {
+            None if claim.secret.as_ref().is_some_and(is_issued) => {
                 (Cause::Missing, "SecretNotFound", "the host no longer needs an issued certificate".into())
             }
             None => {
@@ -298,16 +310,30 @@ impl<'a> Resolver<'a> {
             let handshakes = before.map(|before| before.handshakes.clone()).unwrap_or_default();
             Arc::new(Certificate { pair: pair.clone(), secret: claim.secret.clone(), handshakes })
         });
-        Binding { certificate, ingress: claim.ingress().cloned(), missing_since: None }
+        Binding::new(certificate, claim.ingress().cloned())
     }
 
     fn keep_despite(&mut self, claim: &Claim<'_>, refusal: &Refusal) -> Vec<Binding> {
         let mut kept = self.last_good(claim);
+        if refusal.cause == Cause::OtherHost
+            && claim.secret.as_ref().is_some_and(|it| self.gate.accepts_current(it))
+        {
+            kept.clear();
+        }
+        for binding in &mut kept {
+            let hold = match refusal.cause {
+                Cause::Missing if binding.certificate.secret == claim.secret => {
+                    self.is_in_unreadable_file(binding).then_some(Hold::Unreadable)
+                }
+                _ => Some(Hold::Replacement(refusal.reason)),
+            };
+            binding.hold = hold.filter(|_| self.gate.is_good(binding));
+        }
         if refusal.cause == Cause::Missing {
             kept.retain_mut(|binding| self.is_within_grace(claim, binding));
         } else if let (Claimant::PemPair, Some(grace)) = (claim.claimant, self.grace) {
             // An unreadable file is in no index, so there is no event when it is deleted.
-            self.recheck(self.now.saturating_add(grace));
+            self.recheck(self.gate.now.saturating_add(grace));
         }
         let until = kept.iter().find_map(|binding| Some(binding.missing_since?.saturating_add(self.grace?)));
         let rest = match (kept.is_empty(), until) {
@@ -330,19 +356,33 @@ impl<'a> Resolver<'a> {
         kept
     }
 
+    /// Whether the missing Secret of a previous certificate may be in a file that this generation has never read.
+    fn is_in_unreadable_file(&self, binding: &Binding) -> bool {
+        let Unreadable { secrets, has_manifests } = self.gate.store.unreadable();
+        let is_named = binding.certificate.secret.as_ref().is_some_and(|secret| secrets.contains(secret));
+        binding.hold == Some(Hold::Unreadable) && (is_named || *has_manifests)
+    }
+
     /// Records when the Secret was deleted and returns whether its certificate may still be used. A certificate that
     /// the claimant used before it switched to this Secret stays until this Secret is valid.
     fn is_within_grace(&mut self, claim: &Claim<'_>, binding: &mut Binding) -> bool {
         let own = claim.secret.as_ref().filter(|secret| binding.certificate.secret.as_ref() == Some(secret));
+        if binding.hold == Some(Hold::Unreadable) {
+            // The deletion of such a file is no event.
+            self.recheck(self.gate.now.saturating_add(RECHECK));
+            return true;
+        }
         let (Some(secret), Some(grace)) = (own, self.grace) else { return true };
+        // A new generation adds the issued certificates after its first compile.
+        let grace = if is_issued(secret) { grace.max(1) } else { grace };
         let served = self.served(secret).find(|b| Arc::ptr_eq(&b.certificate, &binding.certificate));
-        let since = served.and_then(|served| served.missing_since).unwrap_or(self.now);
+        let since = served.and_then(|served| served.missing_since).unwrap_or(self.gate.now);
         let end = since.saturating_add(grace);
         binding.missing_since = Some(since);
-        if self.now < end {
+        if self.gate.now < end {
             self.recheck(end);
         }
-        self.now < end
+        self.gate.now < end
     }
 
     /// Fallback certificates: the previous one of the same Secret, otherwise those of Secrets that the claimant
@@ -351,15 +391,16 @@ impl<'a> Resolver<'a> {
         let mut good: Vec<_> = claim.secret.iter().flat_map(|secret| self.served(secret)).collect();
         if good.is_empty() {
             let dropped = |b: &&Binding| {
-                b.ingress.as_ref() == claim.ingress()
-                    && b.certificate.secret.as_ref().is_some_and(|secret| claim.has_dropped(secret))
+                let Some(secret) = &b.certificate.secret else { return false };
+                // Naming a Secret ends the request for an issued certificate.
+                b.ingress.as_ref() == claim.ingress() && claim.has_dropped(secret)
+                    || claim.ingress().is_some() && b.ingress.is_none() && is_issued(secret)
             };
             good = self.bindings().filter(dropped).collect();
         }
         let rebind = |binding: &Binding| Binding {
-            certificate: binding.certificate.clone(),
-            ingress: claim.ingress().cloned(),
-            missing_since: None,
+            hold: binding.hold.filter(|_| !binding.is_leftover()),
+            ..Binding::new(binding.certificate.clone(), claim.ingress().cloned())
         };
         good.into_iter().map(rebind).collect()
     }
@@ -369,7 +410,7 @@ impl<'a> Resolver<'a> {
         self.bindings().filter(move |binding| binding.certificate.secret.as_ref() == Some(secret))
     }
 
-    fn bindings(&self) -> impl Iterator<Item = &'a Binding> + use<'a> {
+    pub fn bindings(&self) -> impl Iterator<Item = &'a Binding> + use<'a> {
         self.previous.into_iter().flat_map(|previous| previous.iter())
     }
 
@@ -381,13 +422,13 @@ impl<'a> Resolver<'a> {
     /// Reports an expired or expiring certificate, and schedules the next check.
     fn watch_validity(&mut self, certificate: &Certificate) {
         let Some(secret) = &certificate.secret else { return };
-        let validity = validity_at(&certificate.pair, self.now);
+        let validity = validity_at(&certificate.pair, self.gate.now);
         if let Some(change) = validity.next_change {
             self.recheck(change);
         }
         if let Some((severity, reason, what)) = validity.diagnostic {
             let object = ObjectRef::new(Kind::Secret, secret);
-            let field = self.store.certificate_field(secret);
+            let field = self.gate.store.certificate_field(secret);
             self.diagnostics.push(Diagnostic::new(severity, object, field, reason, what));
         }
     }
@@ -404,7 +445,7 @@ impl<'a> Resolver<'a> {
         self.diagnostics.push(Diagnostic::new(severity, object, field, reason, message));
     }
 
-    fn recheck(&mut self, at: i64) {
+    pub fn recheck(&mut self, at: i64) {
         self.recheck_at = Some(self.recheck_at.map_or(at, |known| known.min(at)));
     }
 }
@@ -419,6 +460,23 @@ fn is_for(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
 
 pub(super) fn is_valid(pair: &KeyPair, now: i64) -> bool {
     pair.is_accepted_at(now)
+}
+
+fn describe(flaw: Flaw, claim: &Claim<'_>, pair: &KeyPair) -> String {
+    let (from, until) = (pair.accepted_from, pair.accepted_until);
+    match flaw {
+        Flaw::Expired => {
+            format!("{} of {claim} expired on {}", limiting_certificate(until < pair.not_after), date(until))
+        }
+        Flaw::NotYetValid => {
+            format!(
+                "{} of {claim} is not valid before {}",
+                limiting_certificate(from > pair.not_before),
+                date(from)
+            )
+        }
+        _ => format!("the certificate of {claim} {}", flaw.predicate()),
+    }
 }
 
 /// A few names are enough for a message.

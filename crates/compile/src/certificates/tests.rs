@@ -6,10 +6,10 @@ use std::sync::LazyLock;
 use portcullis_certs::keys::{Algorithm, ClientKeys, KeyPairError};
 use portcullis_certs::testing::certificates::{Authority, PemPair};
 use portcullis_settings::Settings;
-use portcullis_store::Event;
 use portcullis_store::objects::{
     self, Ingress, IngressRule, IngressTls, Metadata, Object, Secret, SecretOrigin, TlsHost,
 };
+use portcullis_store::{Event, Store};
 
 use super::*;
 
@@ -83,9 +83,15 @@ fn named(name: &str) -> ObjectName {
     ObjectName::new(namespace, name)
 }
 
-fn waits() -> StapleWaits {
-    StapleWaits::of(&Settings::default())
+/// Without certificates for other names.
+fn no_others() -> CertificateMap {
+    let settings = Arc::new(Settings::default());
+    let tickets = portcullis_tls::tickets::Tickets::new(settings.ssl_session_timeout).unwrap();
+    crate::Compiled::empty(&settings, &tickets, NOW).unwrap().snapshot.certificates
 }
+
+static OTHERS: LazyLock<CertificateMap> = LazyLock::new(no_others);
+static SETTINGS: LazyLock<Settings> = LazyLock::new(Settings::default);
 
 /// Fields and reasons of the diagnostics about `spec.tls` that do not depend on other objects.
 fn about_tls(ingress: &Ingress) -> Vec<(String, &'static str)> {
@@ -149,18 +155,17 @@ impl World {
         self
     }
 
-    fn compile(&mut self) -> HostOutcome {
+    fn compile(&mut self) -> Outcome {
+        let gate = Gate::new(&self.store, &SETTINGS, doubts::Doubts::new(), self.now);
         let compile = |previous| {
             let mut all = self.store.routes_for(&self.host);
             all.retain(|set| !set.tls.is_empty());
             compile_host_certificates(
-                &self.store,
+                &gate,
                 &self.host,
                 (&all, &mut TlsEntries::default()),
                 previous,
-                GRACE,
-                waits(),
-                self.now,
+                &OTHERS,
             )
         };
         let outcome = compile(self.served.as_ref());
@@ -343,15 +348,9 @@ fn an_invalid_secret_name_keeps_the_last_good_certificate() {
 fn ingresses_of_other_classes_are_ignored() {
     let mut world = World::new("www.foo.test");
     world.secret("s", &pair(1, &["www.foo.test"])).ingress("i", 1, &[(&[], "s")]);
-    let outcome = compile_host_certificates(
-        &world.store,
-        &world.host,
-        (&[], &mut TlsEntries::default()),
-        None,
-        GRACE,
-        waits(),
-        NOW,
-    );
+    let gate = Gate::new(&world.store, &SETTINGS, doubts::Doubts::new(), NOW);
+    let outcome =
+        compile_host_certificates(&gate, &world.host, (&[], &mut TlsEntries::default()), None, &OTHERS);
     assert!(outcome.certificates.is_none() && outcome.diagnostics.is_empty());
 }
 
@@ -449,7 +448,8 @@ fn the_validity_of_the_whole_chain_counts() {
 
     // The leaf alone: its issuer was in the chain before.
     let alone = PemPair { chain_pem: String::new(), ..of(&below, 6) };
-    world.secret("s", &Arc::new(alone.parse())).expect(&["05"], &["IntermediateMissing"]);
+    world.secret("s", &Arc::new(alone.parse())).expect(&["06"], &[]);
+    assert!(world.served.as_ref().unwrap().first().certificate.pair.issuer() == Some(&below.der()));
     // If no earlier chain had the issuer, clients may trust it directly.
     let direct = Arc::new(of(&root, 7).parse());
     world.secret("s", &direct).expect(&["07"], &[]);
@@ -468,22 +468,10 @@ fn the_default_certificate_can_be_rotated() {
     let name = named("s");
     let mut world = World::new("");
     let compile = |world: &mut World, default: Option<&ObjectName>| {
-        let outcome = compile_default_certificate(
-            &world.store,
-            default,
-            &generated,
-            world.served.as_ref(),
-            waits(),
-            world.now,
-        );
-        let again = compile_default_certificate(
-            &world.store,
-            default,
-            &generated,
-            Some(&outcome.certificates),
-            waits(),
-            world.now,
-        );
+        let settings = Settings { default_ssl_certificate: default.cloned(), ..Settings::default() };
+        let gate = Gate::new(&world.store, &settings, doubts::Doubts::new(), world.now);
+        let outcome = compile_default_certificate(&gate, &generated, world.served.as_ref());
+        let again = compile_default_certificate(&gate, &generated, Some(&outcome.certificates));
         assert!(Arc::ptr_eq(&outcome.certificates, &again.certificates));
         world.served = Some(outcome.certificates);
         let reasons: Vec<_> = outcome.diagnostics.iter().map(|d| d.reason).collect();

@@ -1,41 +1,40 @@
-//! Delay of certificate rotations until there is an OCSP staple.
+//! Delay of certificate rotations until the new certificate has been checked.
 //!
 //! Clients reject a must-staple certificate (RFC 7633) without a staple, so its rotation waits up to the configured
-//! deadline. Other certificates wait only as long as a responder usually needs, so that the first client gets a staple
-//! too. There is no delay without a previous certificate or if no staple is possible.
+//! deadline. Other certificates wait only as long as a server usually needs: for a staple, for a CRL that may list them,
+//! or for their issuer. There is no delay without a previous certificate.
 
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::ocsp::{OcspState, OcspStatus};
-use portcullis_settings::Settings;
+use portcullis_certs::ocsp::OcspState;
 
-/// Delay in seconds for certificates without must-staple. A failed request ends it early.
-const FIRST_ANSWER: i64 = 2;
+use super::gate::Gate;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StapleWaits {
-    /// In seconds; `None` if stapling is disabled.
-    must_staple: Option<i64>,
-}
+/// In seconds. A response or a failure of OCSP ends it early, and so does a completed chain.
+pub(super) const FIRST_ANSWER: i64 = 2;
 
-impl StapleWaits {
-    pub fn of(settings: &Settings) -> Self {
-        let deadline = i64::try_from(settings.ocsp_must_staple_deadline.as_secs()).unwrap_or(i64::MAX);
-        Self { must_staple: settings.enable_ocsp.then_some(deadline) }
-    }
-
+impl Gate<'_> {
     /// Total delay of a rotation to `pair` in seconds; `None` if it need not wait.
-    pub(super) fn wait_of(self, pair: &KeyPair, known: Option<&OcspStatus>) -> Option<i64> {
-        let must_staple = self.must_staple?;
-        if pair.ocsp_responder.is_none() || pair.issuer().is_none() {
+    pub(super) fn wait_of(&self, pair: &KeyPair) -> Option<i64> {
+        let Self { settings, store, .. } = self;
+        if pair.issuer().is_none() {
+            return (settings.enable_ssl_chain_completion && pair.issuer_url.is_some())
+                .then_some(FIRST_ANSWER);
+        }
+        if !settings.enable_ocsp {
             return None;
         }
-        let state = match known {
+        if pair.ocsp_responder.is_none() {
+            let is_checked = store.revocation(&pair.fingerprint).is_some_and(|it| it.crl_answer().is_some());
+            return (pair.has_crl && settings.enable_crl_checks && !is_checked).then_some(FIRST_ANSWER);
+        }
+        let state = match store.staple(&pair.fingerprint) {
             Some(status) if status.staple.is_some() => return None,
             Some(status) => status.state,
             None => OcspState::Pending,
         };
         if pair.must_staple {
-            state.may_become_good().then_some(must_staple)
+            let deadline = i64::try_from(settings.ocsp_must_staple_deadline.as_secs()).unwrap_or(i64::MAX);
+            state.may_become_good().then_some(deadline)
         } else {
             (state == OcspState::Pending).then_some(FIRST_ANSWER)
         }

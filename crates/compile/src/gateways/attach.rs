@@ -13,6 +13,7 @@ use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey, ParentRef};
 
 use super::assessments::{ConditionResult, GatewayProblem};
 use super::fan_out::{Copies, FREE_HOSTNAMES, FREE_LISTENERS, MAX_NAMESPACE_ROUTES};
+use super::hostnames::intersection;
 use super::listeners::CheckedListener;
 use super::parents::Parent;
 use super::state::{Attachment, Dirty, GatewayState};
@@ -307,22 +308,6 @@ fn attach_to(
         return Err(GatewayProblem::new("NoMatchingListenerHostname", message));
     }
     Ok(attachments)
-}
-
-fn intersection<'a>(a: &'a HostPattern, b: &'a HostPattern) -> Option<&'a HostPattern> {
-    if covers(a, b) { Some(b) } else { covers(b, a).then_some(a) }
-}
-
-/// A wildcard covers any number of labels.
-fn covers(outer: &HostPattern, inner: &HostPattern) -> bool {
-    match (outer, inner) {
-        (HostPattern::Any, _) => true,
-        (HostPattern::Wildcard(parent), HostPattern::Exact(name) | HostPattern::Wildcard(name)) => {
-            outer == inner
-                || name.as_str().strip_suffix(parent.as_str()).is_some_and(|rest| rest.ends_with('.'))
-        }
-        _ => outer == inner,
-    }
 }
 
 #[cfg(test)]

@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use ahash::HashMap;
-use portcullis_base::names::HostPattern;
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
@@ -23,88 +22,69 @@ const MAX_BUNDLES: usize = 16;
 
 #[derive(Clone)]
 pub(super) struct Certificates {
-    /// One entry for each Secret.
+    /// One certificate in each entry.
     pub served: Vec<Arc<HostCertificates>>,
     pub resolved: ConditionResult,
+    /// Those that no condition has.
+    pub diagnostics: Vec<Diagnostic>,
+    /// In Unix seconds.
+    pub recheck_at: Option<i64>,
 }
 
 impl PartialEq for Certificates {
     fn eq(&self, other: &Self) -> bool {
-        self.resolved == other.resolved
+        (&self.resolved, &self.diagnostics, self.recheck_at)
+            == (&other.resolved, &other.diagnostics, other.recheck_at)
             && self.served.iter().map(Arc::as_ptr).eq(other.served.iter().map(Arc::as_ptr))
     }
 }
 
-/// The certificates that an object used in the last compile, by Secret.
-pub(super) struct LastServed<'a>(HashMap<&'a ObjectName, (&'a Arc<HostCertificates>, &'a Arc<Certificate>)>);
-
-impl<'a> LastServed<'a> {
-    /// The first one of each Secret counts.
-    pub fn new(all: impl Iterator<Item = &'a Arc<HostCertificates>>) -> Self {
-        let mut by_secret = HashMap::default();
-        for served in all {
-            if let Some(Binding { certificate, .. }) = served.iter().next()
-                && let Some(secret) = &certificate.secret
-            {
-                by_secret.entry(secret).or_insert((served, certificate));
-            }
-        }
-        Self(by_secret)
-    }
-
-    /// Keeps the `Arc` if the pair is unchanged, and otherwise the count of handshakes.
-    fn continued(&self, secret: &ObjectName, pair: Arc<KeyPair>) -> Arc<HostCertificates> {
-        let handshakes = match self.0.get(secret) {
-            Some((served, last)) if pair.digest == last.pair.digest => return Arc::clone(served),
-            last => last.map(|(_, last)| last.handshakes.clone()).unwrap_or_default(),
-        };
-        let certificate = Arc::new(Certificate { pair, secret: Some(secret.clone()), handshakes });
-        HostCertificates::new(Binding { certificate, ingress: None, missing_since: None }, []).into()
-    }
+/// The Secret of an entry of [`Certificates::served`].
+pub(super) fn secret_of(served: &HostCertificates) -> Option<&ObjectName> {
+    served.first().certificate.secret.as_ref()
 }
 
 impl Certificates {
-    pub const NONE: Self = Self { served: Vec::new(), resolved: Ok(()) };
+    pub const NONE: Self =
+        Self { served: Vec::new(), resolved: Ok(()), diagnostics: Vec::new(), recheck_at: None };
 
-    /// For an invalid Secret, reports `reason` and keeps the last good certificate from `previous`.
-    pub fn resolve(
+    /// The certificate that a Gateway presents to backends. If its Secret is invalid, the one of `previous` stays.
+    pub fn for_backends<'a>(
         store: &Store,
-        owner: &ObjectKey,
-        secrets: &[Referent],
-        reason: &'static str,
-        previous: &LastServed<'_>,
+        gateway: &ObjectKey,
+        secret: &Referent,
+        mut previous: impl Iterator<Item = &'a Arc<HostCertificates>>,
     ) -> Self {
-        let mut result = Self::NONE;
-        for secret in secrets {
-            let last_good = previous.0.get(&secret.name).copied();
-            match (key_pair(store, owner, secret, reason), last_good) {
-                (Ok(pair), _) => result.served.push(previous.continued(&secret.name, pair)),
-                // Deleting a ReferenceGrant takes effect immediately.
-                (Err(mut problem), Some((served, _))) if problem.reason != REF_NOT_PERMITTED => {
-                    problem.message += " The last good certificate stays in use.";
-                    result.served.push(served.clone());
-                    result.resolved = Err(problem);
+        let previous = previous.find(|it| secret_of(it) == Some(&secret.name));
+        let (served, resolved) =
+            match (key_pair(store, gateway, secret, "InvalidClientCertificateRef"), previous) {
+                (Ok(pair), Some(same)) if same.first().certificate.pair.digest == pair.digest => {
+                    (Some(same.clone()), Ok(()))
                 }
-                (Err(problem), _) => result.resolved = Err(problem),
-            }
-        }
-        result
-    }
-
-    /// The files and issued certificates that have exactly the name `host`.
-    pub fn named(store: &Store, host: &HostPattern, previous: &LastServed<'_>) -> Self {
-        let served = store.pem_pairs_of(host).filter_map(|secret| {
-            Some(previous.continued(&secret.metadata.name, secret.pair.as_ref()?.as_ref().ok()?.clone()))
-        });
-        Self { served: served.collect(), ..Self::NONE }
+                (Ok(pair), _) => {
+                    let certificate =
+                        Certificate { pair, secret: Some(secret.name.clone()), handshakes: Arc::default() };
+                    (Some(HostCertificates::new(Binding::new(certificate.into(), None), []).into()), Ok(()))
+                }
+                (Err(problem), Some(good)) if problem.reason != REF_NOT_PERMITTED => {
+                    (Some(good.clone()), Err(despite(problem)))
+                }
+                (Err(problem), _) => (None, Err(problem)),
+            };
+        Self { served: served.into_iter().collect(), resolved, ..Self::NONE }
     }
 
     pub fn first(&self) -> Option<&KeyPair> {
-        Some(&self.served.first()?.iter().next()?.certificate.pair)
+        Some(&self.served.first()?.first().certificate.pair)
     }
 }
 
-fn key_pair(
+pub(super) fn despite(mut problem: GatewayProblem) -> GatewayProblem {
+    problem.message += " The last good certificate stays in use.";
+    problem
+}
+
+pub(super) fn key_pair(
     store: &Store,
     owner: &ObjectKey,
     secret: &Referent,

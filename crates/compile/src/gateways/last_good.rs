@@ -2,35 +2,54 @@
 
 use std::sync::Arc;
 
+use portcullis_base::diagnostics::ObjectRef;
 use portcullis_certs::map::{Binding, HostCertificates};
 use portcullis_store::routes::gateway::ObjectKey;
 
-use super::state::GatewayState;
 use crate::Compiled;
+use crate::report::Subject;
 
 impl Compiled {
-    /// Certificates in use by listeners and Gateways that refer to an invalid Secret.
-    pub fn last_good_of_gateways(&self) -> impl Iterator<Item = &Binding> {
-        self.gateways.last_good.values().flatten().flat_map(|certificates| certificates.iter())
+    /// Certificates in use that the Secrets of listeners and Gateways no longer provide, each with its listener.
+    pub fn last_good_of_gateways(&self) -> impl Iterator<Item = &(String, Binding)> {
+        self.gateways.last_good.values().flatten()
     }
 
     /// Adds a certificate of the previous generation, as a fallback for the first compile.
-    pub fn hand_on_to_gateways(&mut self, binding: Binding) {
-        self.gateways.inherited.push(Arc::new(HostCertificates::new(binding, [])));
+    pub fn hand_on_to_gateways(&mut self, listener: String, binding: Binding) {
+        self.gateways
+            .inherited
+            .entry(listener)
+            .or_default()
+            .push(Arc::new(HostCertificates::new(binding, [])));
     }
-}
 
-impl GatewayState {
-    pub(super) fn track_last_good(&mut self, key: &ObjectKey) {
-        let all = self.parents.get(key).into_iter().flat_map(|parent| {
-            let client = (key.1 == *parent.gateway_name()).then_some(&parent.gateway.client_certificate);
-            parent.listeners.iter().map(|listener| &listener.certificates).chain(client)
-        });
-        let served: Vec<_> = all.filter(|it| it.resolved.is_err()).flat_map(|it| it.served.clone()).collect();
-        if served.is_empty() {
-            self.last_good.remove(key);
-        } else {
-            self.last_good.insert(key.clone(), served);
+    /// Records what the certificates of a parent need besides its status.
+    pub(super) fn track_certificates(&mut self, key: &ObjectKey) {
+        let parent = self.gateways.parents.get(key);
+        let listeners =
+            parent.into_iter().flat_map(|it| &it.listeners).map(|it| (Some(&it.id), &it.certificates));
+        let client =
+            parent.filter(|it| key.1 == *it.gateway_name()).map(|it| (None, &it.gateway.client_certificate));
+        let (mut last_good, mut diagnostics, mut recheck_at) = (Vec::new(), Vec::new(), None);
+        for (id, certificates) in listeners.chain(client) {
+            let served = certificates.served.iter();
+            let is_unsettled = served.clone().any(|it| it.first().hold.is_some() || !it.awaited().is_empty());
+            if is_unsettled || certificates.resolved.is_err() {
+                last_good.extend(
+                    served.map(|it| (id.map(ToString::to_string).unwrap_or_default(), it.first().clone())),
+                );
+            }
+            diagnostics.extend_from_slice(&certificates.diagnostics);
+            recheck_at = certificates.recheck_at.into_iter().chain(recheck_at).min();
         }
+        if last_good.is_empty() {
+            self.gateways.last_good.remove(key);
+        } else {
+            self.gateways.last_good.insert(key.clone(), last_good);
+        }
+        let subject = Subject::Listeners(ObjectRef::new(key.0, &key.1));
+        self.report.set(subject.clone(), diagnostics);
+        self.rechecks.set(subject, recheck_at);
     }
 }

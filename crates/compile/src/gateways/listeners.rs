@@ -1,6 +1,5 @@
 //! Checks of a single listener: protocol, route kinds, port, certificates and client certificate validation.
 
-use std::fmt;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
@@ -15,20 +14,10 @@ use portcullis_tls::policy::TlsPolicy;
 
 use super::addresses::Placement;
 use super::assessments::{ConditionResult, GatewayProblem, PENDING};
-use super::certificates::{Certificates, LastServed, authorities};
+use super::certificates::{Certificates, authorities};
+use super::listener_certificates::ListenerCertificates;
+pub(super) use super::listener_id::ListenerId;
 use super::protocol::{Protocol, protocol};
-
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ListenerId {
-    pub parent: ObjectKey,
-    pub name: String,
-}
-
-impl fmt::Display for ListenerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}/{}", self.parent.0, self.parent.1, self.name)
-    }
-}
 
 #[derive(Clone, PartialEq)]
 pub(super) struct CheckedListener {
@@ -96,21 +85,9 @@ impl CheckedListener {
         }
     }
 
-    pub fn check_certificates(&mut self, store: &Store, previous: &LastServed<'_>) {
-        const REASON: &str = "InvalidCertificateRef";
-        if !self.terminates_tls() {
-            return;
-        }
-        if self.spec.uses_default_certificate() {
-            // In the map of the snapshot, the Secret of an Ingress for the same host would hide these.
-            self.certificates = Certificates::named(store, &self.spec.host, previous);
-            return;
-        }
-        let secrets = self.spec.certificates();
-        self.certificates = Certificates::resolve(store, &self.id.parent, secrets, REASON, previous);
-        if secrets.is_empty() {
-            self.certificates.resolved =
-                Err(GatewayProblem::new(REASON, "The listener needs tls.certificateRefs."));
+    pub fn check_certificates(&mut self, certificates: &ListenerCertificates<'_>) {
+        if self.terminates_tls() {
+            self.certificates = certificates.of(&self.id, &self.spec);
         }
     }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::map::HostCertificates;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::ListenerSpec;
@@ -20,10 +19,12 @@ use super::addresses::{AddressPool, Placement};
 use super::assessments::{ConditionResult, GatewayProblem};
 use super::auth_filters::AuthServices;
 use super::backend_tls::TlsPolicies;
-use super::certificates::{Certificates, LastServed};
+use super::certificates::Certificates;
 use super::conflicts;
+use super::listener_certificates::{Inherited, ListenerCertificates};
 use super::listeners::{CheckedListener, Clients, is_allowed};
 use super::protocol::Protocol;
+use crate::certificates::Gate;
 
 pub(super) type Parents = OrdMap<ObjectKey, Arc<Parent>>;
 
@@ -57,9 +58,9 @@ impl Parent {
         self.positions.get(listener).copied()
     }
 
-    /// Those of its listeners.
-    pub fn certificates(&self) -> impl Iterator<Item = &Arc<HostCertificates>> {
-        self.listeners.iter().flat_map(|listener| &listener.certificates.served)
+    /// Those of its listeners, with their names.
+    pub fn certificates(&self) -> impl Iterator<Item = (&str, &Certificates)> + Clone {
+        self.listeners.iter().map(|listener| (&*listener.id.name, &listener.certificates))
     }
 
     /// The time from which its listeners can have been served.
@@ -101,17 +102,18 @@ fn without_parameters(has_parameters: bool, field: &str) -> ConditionResult {
 }
 
 pub(super) fn check_all(
-    store: &Store,
+    gate: &Gate<'_>,
     snapshot: &Snapshot,
     previous: &Parents,
-    inherited: &[Arc<HostCertificates>],
+    inherited: &Inherited,
 ) -> BTreeMap<ObjectKey, Parent> {
+    let store = gate.store;
     let classes =
         store.gateways().classes().filter(|class| class.controller == snapshot.settings.gateway_controller);
     let classes: BTreeMap<_, _> = classes.map(|class| (&*class.metadata.name.name, class)).collect();
     let gateways = store.gateways().gateways().into_iter();
     let gateways: Vec<_> = gateways.filter_map(|it| Some((it, *classes.get(&*it.class)?))).collect();
-    let checker = Checker { store, snapshot, previous, inherited, tls: RefCell::default() };
+    let checker = Checker { gate, store, snapshot, previous, inherited, tls: RefCell::default() };
     // Without a cluster there is no status to remember the addresses.
     let assigned = gateways.iter().map(|(gateway, _)| {
         let last = checker.previous_gateway(gateway).and_then(|it| it.placement.as_ref().ok()?.addresses());
@@ -132,22 +134,24 @@ pub(super) fn check_all(
 /// A ListenerSet without regard to other listeners. `None` if it or its Gateway does not exist, or if that belongs to
 /// another controller.
 pub(super) fn check_set(
-    store: &Store,
+    gate: &Gate<'_>,
     snapshot: &Snapshot,
     parents: &Parents,
     name: &ObjectName,
 ) -> Option<Parent> {
+    let (store, inherited) = (gate.store, &Inherited::new());
     let set = store.gateways().listener_set(name)?;
     let gateway = parents.get(&(Kind::Gateway, set.parent.name.clone()))?;
-    let checker = Checker { store, snapshot, previous: parents, inherited: &[], tls: RefCell::default() };
+    let checker = Checker { gate, store, snapshot, previous: parents, inherited, tls: RefCell::default() };
     Some(checker.set(set, gateway, &mut BTreeMap::new()))
 }
 
 struct Checker<'a> {
+    gate: &'a Gate<'a>,
     store: &'a Store,
     snapshot: &'a Snapshot,
     previous: &'a Parents,
-    inherited: &'a [Arc<HostCertificates>],
+    inherited: &'a Inherited,
     tls: RefCell<TlsPolicies>,
 }
 
@@ -172,18 +176,13 @@ impl Checker<'_> {
             .previous_gateway(spec)
             .into_iter()
             .flat_map(|it| &it.client_certificate.served)
-            .chain(self.inherited);
-        let secret = spec.client_certificate.as_slice();
+            .chain(self.inherited.get("").into_iter().flatten());
+        let client_certificate =
+            spec.client_certificate.as_ref().map(|it| Certificates::for_backends(store, &key, it, previous));
         let gateway = Arc::new(CheckedGateway {
             spec: spec.clone(),
             placement: accepted.clone().and_then(|()| addresses.place(spec)),
-            client_certificate: Certificates::resolve(
-                store,
-                &key,
-                secret,
-                "InvalidClientCertificateRef",
-                &LastServed::new(previous),
-            ),
+            client_certificate: client_certificate.unwrap_or(Certificates::NONE),
         });
         let (object, mut clients) = (owner(Kind::Gateway, &spec.metadata), BTreeMap::new());
         let own = self.parent(object, spec.generation, &gateway, accepted, &spec.listeners, &mut clients);
@@ -222,8 +221,8 @@ impl Checker<'_> {
         CHECKED.set(CHECKED.get() + 1);
         let key = (object.kind, object.name.clone());
         let positions = Arc::new(listeners.iter().map(|it| it.name.clone()).zip(0..).collect());
-        let served = self.previous.get(&key).into_iter().flat_map(|parent| parent.certificates());
-        let served = LastServed::new(served.chain(self.inherited));
+        let previous = self.previous.get(&key).into_iter().flat_map(|parent| parent.certificates());
+        let served = ListenerCertificates::new(self.gate, self.snapshot, previous, self.inherited);
         let listeners =
             listeners.iter().map(|it| self.listener(&key, it, gateway, &served, clients)).collect();
         Parent { object, generation, gateway: gateway.clone(), accepted, listeners, positions }
@@ -235,7 +234,7 @@ impl Checker<'_> {
         parent: &ObjectKey,
         spec: &Arc<ListenerSpec>,
         gateway: &CheckedGateway,
-        served: &LastServed<'_>,
+        served: &ListenerCertificates<'_>,
         clients: &mut BTreeMap<u16, Arc<Clients>>,
     ) -> CheckedListener {
         let Self { store, snapshot, .. } = self;
@@ -245,7 +244,7 @@ impl Checker<'_> {
             gateway.spec.not_understood.as_ref().map(|fields| format!("In the Gateway, {fields}"));
         let fields = spec.not_understood.as_deref().or(of_gateway.as_deref());
         listener.closed_by = fields.map(|it| GatewayProblem::not_understood(it, "the listener is closed"));
-        listener.check_certificates(store, served);
+        listener.check_certificates(served);
         if !spec.filters.is_empty() {
             let (tls, client_certificate) = (&mut *self.tls.borrow_mut(), gateway.client_certificate.first());
             let mut services = AuthServices { store, snapshot, tls, client_certificate };

@@ -7,25 +7,25 @@ use ahash::HashSet;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::Snapshot;
-use portcullis_store::Store;
 use portcullis_store::routes::gateway::ObjectKey;
 
 use super::listeners::CheckedListener;
 use super::parents::{self, Parent};
 use super::state::{self, GatewayState};
+use crate::certificates::Gate;
 
 impl GatewayState {
     /// The new versions of the `changed` sets. `None` if all listeners must be checked.
     pub(super) fn check_sets(
         &self,
-        store: &Store,
+        gate: &Gate<'_>,
         snapshot: &Snapshot,
         changed: &HashSet<ObjectName>,
     ) -> Option<Vec<(ObjectKey, Option<Parent>)>> {
         let (mut sets, mut taken) = (Vec::new(), BTreeSet::new());
         for name in changed {
             let key = (Kind::ListenerSet, name.clone());
-            let mut new = parents::check_set(store, snapshot, &self.parents, name);
+            let mut new = parents::check_set(gate, snapshot, &self.parents, name);
             for listener in new.iter_mut().flat_map(|set| &mut set.listeners) {
                 listener.overlaps = self.place(listener, changed)?;
                 for site in &listener.sites {
@@ -33,7 +33,7 @@ impl GatewayState {
                         return None;
                     }
                 }
-                listener.conclude(store);
+                listener.conclude(gate.store);
             }
             // A wider listener stops overlapping with the last narrower one.
             let overlapping = new.iter().flat_map(|set| &set.listeners).filter(|it| it.overlaps);

@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::map::HostCertificates;
+use portcullis_certs::map::Binding;
 use portcullis_snapshot::host_tree::HostTree;
 use portcullis_snapshot::hosts::{Host, Passthrough};
 use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey};
@@ -15,6 +15,7 @@ use portcullis_telemetry::route_stats::RouteStats;
 
 use super::assessments::Assessments;
 use super::fan_out::FanOut;
+use super::listener_certificates::Inherited;
 use super::listeners::{CheckedListener, ListenerId};
 use super::occupancy::Occupancy;
 use super::parents::{Parent, Parents};
@@ -38,9 +39,9 @@ pub(crate) struct GatewayState {
     pub(super) challenged: OrdSet<HostPattern>,
     /// Parents to whose listeners the host of a solver was added.
     pub(super) with_solvers: OrdSet<ObjectKey>,
-    pub(super) last_good: OrdMap<ObjectKey, Vec<Arc<HostCertificates>>>,
+    pub(super) last_good: OrdMap<ObjectKey, Vec<(String, Binding)>>,
     /// `last_good` of the previous generation, until the first compile.
-    pub(super) inherited: Vec<Arc<HostCertificates>>,
+    pub(super) inherited: Inherited,
     pub assessments: Arc<Assessments>,
 }
 
@@ -117,6 +118,10 @@ impl GatewayState {
     /// Whether a Gateway or ListenerSet is served.
     pub(crate) fn has_parent(&self, key: &ObjectKey) -> bool {
         self.parents.contains_key(key)
+    }
+
+    pub(crate) fn is_attached(&self, route: &ObjectKey) -> bool {
+        self.routes.contains_key(route)
     }
 
     /// Whether a route is attached to a listener for this host.

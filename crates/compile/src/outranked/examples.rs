@@ -1,6 +1,5 @@
 //! Requests that a route or a location matches, and that more specific rules are unlikely to.
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use http::header::CONTENT_TYPE;
@@ -28,14 +27,19 @@ pub(super) struct Example {
 }
 
 impl Example {
-    /// For files below a prefix. Empty for other examples.
-    pub fn with_endings(&self, endings: &[String]) -> Vec<Self> {
+    /// For scripts below a prefix, which an expression can take by their extension. Other files may well be public.
+    pub fn scripts(&self, host: &Host) -> Vec<Self> {
+        let has_expressions = host.snippet.is_some() || host.routes.patterns().next().is_some();
+        let endings = [".php", ".jsp", ".aspx", ".cgi"].into_iter();
         let with = |ending| Self {
             path: format!("{}{ending}", self.path),
             request: self.request.clone(),
             is_start: false,
         };
-        endings.iter().filter(|_| self.path.ends_with(BELOW) && work::spend(COST)).map(with).collect()
+        endings
+            .filter(|_| has_expressions && self.path.ends_with(BELOW) && work::spend(COST))
+            .map(with)
+            .collect()
     }
 
     /// Whether a rule that wins this request is a deliberate exception. The arguments are the stems of the paths.
@@ -83,22 +87,6 @@ pub(super) fn of_locations(host: &Host) -> Vec<Example> {
         }
     }
     examples
-}
-
-/// The file extensions that expressions of the host select, such as `.php`.
-pub(super) fn endings(host: &Host) -> Vec<String> {
-    const MAX_ENDINGS: usize = 8;
-    let locations =
-        host.snippet.iter().flat_map(|snippet| &snippet.locations).filter(|it| it.snippet.pass.is_some());
-    let of_locations =
-        locations.filter_map(|it| if let LocationPath::Pattern(it) = &it.path { Some(it) } else { None });
-    let of_rules = host.routes.patterns().filter_map(|(_, pattern)| pattern.regex());
-    let all = of_locations
-        .chain(of_rules)
-        .filter(|it| it.as_str().contains(r"\."))
-        .take_while(|_| work::spend(COST));
-    let endings = all.filter_map(|it| Some(format!(".{}", it.example()?.rsplit_once('.')?.1)));
-    BTreeSet::from_iter(endings.filter(|it| !it.contains('/'))).into_iter().take(MAX_ENDINGS).collect()
 }
 
 fn absolute(path: String) -> String {

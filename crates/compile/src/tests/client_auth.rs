@@ -235,6 +235,9 @@ fn expired_authorities_are_reported() {
     let before = auth(&world, "a.test").unwrap().clone();
     world.now = at;
     world.compile();
+    assert_eq!(world.reasons(), [("CrlExpiring", "ca".to_owned())]);
+    world.now = world.compiled.recheck_at().unwrap();
+    world.compile();
     assert_eq!(world.reasons(), [("RevocationListExpired", "a".to_owned())]);
     assert!(Arc::ptr_eq(&before, auth(&world, "a.test").unwrap()));
     world.apply([web("a", "a.test")

@@ -182,7 +182,9 @@ fn each_leaf_is_requested_once_with_its_issuer() {
     let (alone, whole) = (Arc::new(alone.parse()), Arc::new(issued.parse()));
     assert!(alone.fingerprint == whole.fingerprint && alone.digest != whole.digest);
 
-    let pem = |name: &str, pair| of_origin(SecretOrigin::PemPair, metadata(name), pair);
+    let pem = |name: &str, pair| {
+        of_origin(SecretOrigin::PemPair, Metadata::named(ObjectName::new("files", name)), pair)
+    };
     let mut world = World::new([pem("1", &alone)]);
     world.hear(status(&alone, OcspState::IssuerUnknown));
     assert_eq!(world.reported(), [("OcspIssuerUnknown", "1".into())]);
@@ -317,4 +319,22 @@ fn the_default_certificate_waits_for_its_staple() {
     world.hear(good(&new, 1000));
     assert_eq!(default(&world), new.serial);
     assert!(world.is_stapled(&new));
+}
+
+#[test]
+fn a_hold_ends_when_the_previous_certificate_is_revoked_or_expires() {
+    let staging = Authority::new("(STAGING) root");
+    let old = stapled(&["a.test"]);
+    let new = Arc::new(staging.leaf(&["a.test"]).valid(old.not_before, old.not_after + 999).issue().parse());
+    for is_revoked in [true, false] {
+        let mut world = serving(&old);
+        world.apply([secret("tls", &new)]);
+        assert_eq!(serial(&world), &*old.serial);
+        if is_revoked {
+            world.hear(status(&old, OcspState::Revoked));
+        } else {
+            world.after(old.not_after + 1 - world.now);
+        }
+        assert_eq!(serial(&world), &*new.serial);
+    }
 }

@@ -56,9 +56,9 @@ impl Handover {
 
     /// Sends the state for the next generation to the supervisor. Until this generation serves, the supervisor uses
     /// that of the previous one.
-    pub fn send_successor_state(&mut self) {
+    pub fn send_successor_state(&mut self, settings: &Settings) {
         if self.serving {
-            self.successor_state.send(&self.link);
+            self.successor_state.send(&self.link, settings);
         }
     }
 

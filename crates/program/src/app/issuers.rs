@@ -323,8 +323,7 @@ impl Issuers {
         let mut changed = false;
         for host in std::mem::take(&mut self.dirty) {
             let name = issued_secret(&host);
-            let stored =
-                store.secret(&name).and_then(|secret| Some(secret.pair.as_ref()?.as_ref().ok()?.digest));
+            let stored = store.secret(&name).and_then(|secret| Some(secret.key_pair()?.digest));
             let pair = self.pair_of(&host);
             if pair.as_ref().map(|pair| pair.digest) == stored {
                 continue;

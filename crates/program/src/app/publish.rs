@@ -20,7 +20,13 @@ impl Control {
     pub(super) fn apply(&mut self, mut batch: Batch) {
         if self.sources.synced {
             let objects = |event: &&Event| {
-                !matches!(event, Event::Staple(_) | Event::StapleGone(_) | Event::Revocation(..))
+                !matches!(
+                    event,
+                    Event::Staple(_)
+                        | Event::StapleGone(_)
+                        | Event::Revocation(..)
+                        | Event::Intermediates(..)
+                )
             };
             self.handover.changes.dynamic += batch.events.iter().filter(objects).count() as u64;
         }
@@ -30,9 +36,10 @@ impl Control {
             outbox.observe(&batch.events, batch.statuses);
         }
         batch.events.into_iter().for_each(|event| self.take(event));
+        batch.unreadable.into_iter().for_each(|unreadable| self.store.set_unreadable(unreadable));
         if let Some(manifests) = batch.outdated {
             self.handover.successor_state.set_manifests(manifests);
-            self.handover.send_successor_state();
+            self.handover.send_successor_state(&self.settings);
         }
     }
 
@@ -155,7 +162,7 @@ impl Control {
                 .snapshot
                 .certificates
                 .patterns()
-                .chain(self.handover.successor_state.hosts().cloned())
+                .chain(self.handover.successor_state.gate().hosts().cloned())
                 .collect()
         } else {
             changes.hosts.iter().chain(&changes.certificates).chain(recertified).cloned().collect()
@@ -166,7 +173,7 @@ impl Control {
             &self.store,
             hosts.iter().chain([&HostPattern::Any]),
         );
-        self.handover.send_successor_state();
+        self.handover.send_successor_state(&self.settings);
     }
 
     /// Notifies the supervisor once that this generation is ready.

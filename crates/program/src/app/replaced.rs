@@ -75,7 +75,7 @@ mod tests {
         let pair = Authority::new("test").leaf(&["a.test"]).serial(serial).issue().parse();
         let secret = Some(ObjectName::new("default", secret));
         let certificate = Arc::new(Certificate { pair: Arc::new(pair), secret, handshakes: Arc::default() });
-        Arc::new(HostCertificates::new(Binding { certificate, ingress: None, missing_since: None }, []))
+        Arc::new(HostCertificates::new(Binding::new(certificate, None), []))
     }
 
     #[test]

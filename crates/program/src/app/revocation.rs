@@ -1,4 +1,5 @@
-//! Interface to the checks with CRLs and ARI: sends them settings, certificates and the failures of OCSP.
+//! Interface to the checks with CRLs and ARI, and to the downloads of issuers: sends them settings, certificates and the
+//! failures of OCSP.
 
 use std::collections::HashMap;
 
@@ -7,6 +8,7 @@ use portcullis_certs::revocation::CrlAnswer;
 use portcullis_compile::staples::Demand;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
+use portcullis_sources::chain_completion::ChainCompletion;
 use portcullis_sources::revocation::{Environment, Options, RevocationMetrics, Update, run};
 use tokio::sync::mpsc;
 
@@ -16,6 +18,7 @@ pub(super) struct RevocationChecks {
     options: Options,
     pub metrics: RevocationMetrics,
     pub updates: mpsc::UnboundedSender<Update>,
+    completion: Option<ChainCompletion>,
     /// `None` after the start.
     inbox: Option<mpsc::UnboundedReceiver<Update>>,
 }
@@ -25,18 +28,28 @@ impl RevocationChecks {
     pub fn new(settings: &Settings, revoked: HashMap<[u8; 32], CrlAnswer>) -> Self {
         let (updates, inbox) = mpsc::unbounded_channel();
         let options = Options::new(settings, ocsp_settings(settings));
-        let checks = Self { options, metrics: RevocationMetrics::default(), updates, inbox: Some(inbox) };
+        let checks = Self {
+            options,
+            metrics: RevocationMetrics::default(),
+            updates,
+            completion: None,
+            inbox: Some(inbox),
+        };
         checks.send(Update::Revoked(revoked));
         checks
     }
 
-    pub fn start(&mut self, batches: mpsc::Sender<Batch>) {
+    pub fn start(&mut self, settings: &Settings, batches: mpsc::Sender<Batch>) {
         let Some(inbox) = self.inbox.take() else { return };
+        self.completion = settings
+            .enable_ssl_chain_completion
+            .then(|| ChainCompletion::new(ocsp_settings(settings), batches.clone()));
         let environment = Environment::system(self.metrics.clone());
         tokio::task::spawn_local(run(environment, self.options.clone(), inbox, batches));
     }
 
-    pub fn follow(&self, demand: &Demand) {
+    pub fn follow(&mut self, demand: &Demand) {
+        self.completion.iter_mut().for_each(|it| it.follow(&demand.wanted, &demand.dropped));
         demand.wanted.iter().for_each(|certificate| self.send(Update::Add(certificate.clone())));
         demand.dropped.iter().for_each(|leaf| self.send(Update::Remove(*leaf)));
     }
@@ -47,6 +60,7 @@ impl RevocationChecks {
     }
 
     pub fn set(&mut self, settings: &Settings) {
+        self.completion.iter().for_each(|it| it.set(ocsp_settings(settings)));
         let options = Options::new(settings, ocsp_settings(settings));
         if options != self.options {
             self.options = options;

@@ -11,7 +11,7 @@ use portcullis_base::clock;
 use portcullis_certs::map::Certificate;
 use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 use portcullis_certs::stapler::{
-    Cache, Environment, HttpFetch, OcspMetrics, OcspSettings, StapleEvent, StapleRequest, Update, run,
+    Cache, Environment, HttpFetch, OcspSettings, StapleEvent, StapleRequest, Update, run,
 };
 use portcullis_compile::staples::Demand;
 use portcullis_settings::Settings;
@@ -19,6 +19,8 @@ use portcullis_sources::Batch;
 use portcullis_sources::revocation::private_roots;
 use portcullis_store::Event;
 use tokio::sync::mpsc;
+
+use super::ocsp_metrics::OcspMetrics;
 
 /// Maximum number of queued events.
 const EVENTS: usize = 1024;
@@ -67,8 +69,10 @@ impl Stapler {
     pub fn start(&mut self, batches: mpsc::Sender<Batch>) {
         let Some(inbox) = self.inbox.take() else { return };
         let (outbox, events) = mpsc::channel(EVENTS);
+        let metrics = self.metrics.clone();
+        let observe = Box::new(move |result, elapsed| metrics.count(result, elapsed));
         let fetch = Arc::new(HttpFetch::new().trusting(private_roots(self.roots.as_deref())));
-        let environment = Environment { fetch, ..Environment::system(self.metrics.clone()) };
+        let environment = Environment { fetch, observe, ..Environment::system() };
         let (cache, settings) = (self.cache.clone(), self.settings.clone());
         tokio::task::spawn_local(run(environment, cache, settings, inbox, outbox));
         tokio::task::spawn_local(collect_batches(events, batches));

@@ -10,17 +10,16 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_base::text::SecretText;
-use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, Certificate};
 use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 use portcullis_certs::revocation::{CrlAnswer, RevocationStatus};
 use portcullis_compile::Compiled;
+use portcullis_settings::Settings;
 use portcullis_sources::LastGood;
 use portcullis_store::Store;
-use portcullis_store::objects::ObjectName;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use super::gate_state::{GateState, SavedBinding, SavedMemory};
 use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::FromGeneration;
@@ -30,8 +29,7 @@ const MAX_WITHDRAWALS: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct SuccessorState {
-    by_host: BTreeMap<HostPattern, Vec<Binding>>,
-    of_gateways: Vec<Binding>,
+    gate: GateState,
     /// By the SHA-256 digest of the certificate.
     withdrawals: BTreeMap<[u8; 32], Withdrawal>,
     revocations: BTreeMap<[u8; 32], CrlAnswer>,
@@ -40,29 +38,24 @@ pub(super) struct SuccessorState {
     is_sent: bool,
 }
 
-/// Serialized certificate of one host. The meaning of a field must never change, because other versions read it.
+/// The meaning of a field must never change, because other versions read it. Each entry has either a certificate or one
+/// of the optional fields, so that older versions skip those that they do not know.
 #[derive(Default, Serialize, Deserialize)]
 struct Entry {
-    /// Empty for the default certificate.
-    host: String,
-    secret: (String, String),
-    ingress: Option<(String, String)>,
-    missing_since: Option<i64>,
-    /// Certificate chain and private key.
-    pem: SecretText,
-    /// Set in entries without a certificate, which older versions skip.
+    #[serde(flatten)]
+    certificate: SavedBinding,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     withdrawn: Option<Withdrawn>,
-    /// Set in entries without a certificate, which older versions skip.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     manifest: Option<Manifest>,
-    /// The fingerprint of a certificate that its CRL lists. Set in entries without a certificate, which older versions
-    /// skip.
+    /// The fingerprint of a certificate that its CRL lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     revoked: Option<([u8; 32], CrlAnswer)>,
-    /// A certificate of a Gateway or ListenerSet. Nested, so that older versions skip it.
+    /// A certificate of a Gateway or ListenerSet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    gateway: Option<Box<Entry>>,
+    gateway: Option<SavedBinding>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    memory: Option<SavedMemory>,
 }
 
 /// A manifest in its last valid version.
@@ -81,9 +74,11 @@ struct Withdrawn {
 }
 
 impl SuccessorState {
-    /// Returns the state of the previous generation, or an empty one.
-    pub fn from_predecessor(link: &Link) -> Self {
-        let Some(serialized) = link.inherited_state() else { return Self::default() };
+    /// Returns the state of the previous generation, otherwise what the last run left in the state directory.
+    pub fn from_predecessor(link: &Link, settings: &Settings) -> Self {
+        let Some(serialized) = link.inherited_state() else {
+            return Self { gate: GateState::load(settings), ..Self::default() };
+        };
         serialized.read().ok().and_then(|text| Self::from_json(&text)).unwrap_or_else(|| {
             tracing::warn!("cannot read the certificates of the previous generation");
             Self::default()
@@ -91,33 +86,23 @@ impl SuccessorState {
     }
 
     fn from_json(text: &[u8]) -> Option<Self> {
-        let entries: Vec<Entry> = serde_json::from_slice(text).ok()?;
-        let mut by_host: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        let (mut certificates, mut withdrawals) = (BTreeMap::new(), BTreeMap::new());
-        let (mut manifests, mut revocations) = (Vec::new(), BTreeMap::new());
-        let mut of_gateways = Vec::new();
-        for entry in entries {
-            if let Some(nested) = entry.gateway {
-                of_gateways.extend(nested.into_binding(&mut certificates).map(|(_, binding)| binding));
-                continue;
-            }
-            if let Some(Manifest { path, text }) = entry.manifest {
-                manifests.push(LastGood { path, text: Arc::new(text) });
-                continue;
-            }
-            if let Some(Withdrawn { fingerprint, withdrawal }) = entry.withdrawn {
-                withdrawals.insert(fingerprint, withdrawal);
-                continue;
-            }
-            if let Some((fingerprint, answer)) = entry.revoked {
-                revocations.insert(fingerprint, answer);
-                continue;
-            }
-            if let Some((host, binding)) = entry.into_binding(&mut certificates) {
-                by_host.entry(host).or_default().push(binding);
+        let (mut state, mut known) = (Self { is_sent: true, ..Self::default() }, Default::default());
+        for entry in serde_json::from_slice::<Vec<Entry>>(text).ok()? {
+            state
+                .manifests
+                .extend(entry.manifest.map(|it| LastGood { path: it.path, text: Arc::new(it.text) }));
+            state.withdrawals.extend(entry.withdrawn.map(|it| (it.fingerprint, it.withdrawal)));
+            state.revocations.extend(entry.revoked);
+            entry.memory.into_iter().for_each(|memory| state.gate.restore_memory(memory));
+            match entry.gateway {
+                Some(saved) => state.gate.restore(
+                    SavedBinding { listener: saved.listener.or(Some(String::new())), ..saved },
+                    &mut known,
+                ),
+                None => state.gate.restore(entry.certificate, &mut known),
             }
         }
-        Some(Self { by_host, of_gateways, withdrawals, revocations, manifests, is_sent: true })
+        Some(state)
     }
 
     /// Revoked and unknown certificates, by the SHA-256 digest of the certificate.
@@ -164,12 +149,8 @@ impl SuccessorState {
         self.manifests = manifests;
     }
 
-    /// Makes the bindings available to the first compile.
-    pub fn apply_to(&self, compiled: &mut Compiled) {
-        self.of_gateways.iter().for_each(|binding| compiled.hand_on_to_gateways(binding.clone()));
-        for (host, bindings) in &self.by_host {
-            compiled.hand_on(host.clone(), bindings.clone());
-        }
+    pub fn gate(&self) -> &GateState {
+        &self.gate
     }
 
     /// Updates `hosts` after a compile.
@@ -179,33 +160,12 @@ impl SuccessorState {
         store: &Store,
         hosts: impl Iterator<Item = &'a HostPattern>,
     ) {
-        let certificate = |binding: &Binding| Arc::as_ptr(&binding.certificate);
-        if !compiled.last_good_of_gateways().map(certificate).eq(self.of_gateways.iter().map(certificate)) {
-            self.of_gateways = compiled.last_good_of_gateways().cloned().collect();
-            self.is_sent = false;
-        }
-        for host in hosts {
-            let now = compiled.last_good(store, host);
-            let before = self.by_host.get(host).map_or(&[][..], |before| before);
-            let same = before.len() == now.len() && before.iter().zip(&now).all(|(a, b)| a.is_same(b));
-            if same {
-                continue;
-            }
-            self.is_sent = false;
-            if now.is_empty() {
-                drop(self.by_host.remove(host))
-            } else {
-                drop(self.by_host.insert(host.clone(), now))
-            }
-        }
-    }
-
-    pub fn hosts(&self) -> impl Iterator<Item = &HostPattern> {
-        self.by_host.keys()
+        self.is_sent &= !self.gate.update(compiled, store, hosts);
     }
 
     /// Sends the state to the supervisor if it changed. A failed attempt is repeated with the next change.
-    pub fn send(&mut self, link: &Link) {
+    pub fn send(&mut self, link: &Link, settings: &Settings) {
+        self.gate.store(settings);
         if self.is_sent {
             return;
         }
@@ -218,92 +178,53 @@ impl SuccessorState {
     }
 
     fn to_json(&self) -> std::io::Result<Zeroizing<Vec<u8>>> {
+        let of_binding = |saved: SavedBinding| match saved.listener {
+            Some(_) => Entry { gateway: Some(saved), ..Entry::default() },
+            None => Entry { certificate: saved, ..Entry::default() },
+        };
         let entries: Vec<_> = self
-            .by_host
-            .iter()
-            .flat_map(|(host, bindings)| bindings.iter().filter_map(|binding| Entry::new(host, binding)))
+            .gate
+            .bindings()
+            .map(of_binding)
             .chain(self.withdrawals().map(|(fingerprint, withdrawal)| Entry {
                 withdrawn: Some(Withdrawn { fingerprint, withdrawal }),
                 ..Entry::default()
             }))
             .chain(self.revocations().map(|revoked| Entry { revoked: Some(revoked), ..Entry::default() }))
             .chain(self.manifests.iter().filter_map(Entry::of_manifest))
-            .chain(self.of_gateways.iter().filter_map(Entry::of_gateway))
+            .chain([Entry { memory: Some(self.gate.memory()), ..Entry::default() }])
             .collect();
         Ok(Zeroizing::new(serde_json::to_vec(&entries)?))
     }
 }
 
 impl Entry {
-    fn new(host: &HostPattern, binding: &Binding) -> Option<Self> {
-        let pair = |name: &ObjectName| (name.namespace.to_string(), name.name.to_string());
-        Some(Self {
-            host: if *host == HostPattern::Any { String::new() } else { host.to_string() },
-            secret: binding.certificate.secret.as_ref().map(pair)?,
-            ingress: binding.ingress.as_ref().map(pair),
-            missing_since: binding.missing_since,
-            pem: binding.certificate.pair.to_pem().into(),
-            ..Self::default()
-        })
-    }
-
-    fn of_gateway(binding: &Binding) -> Option<Self> {
-        Some(Self { gateway: Some(Self::new(&HostPattern::Any, binding)?.into()), ..Self::default() })
-    }
-
     /// Returns `None` if the path is not valid UTF-8.
     fn of_manifest(manifest: &LastGood) -> Option<Self> {
         manifest.path.to_str()?;
         let (path, text) = (manifest.path.clone(), manifest.text.to_string().into());
         Some(Self { manifest: Some(Manifest { path, text }), ..Self::default() })
     }
-
-    /// Hosts with the same certificate share one copy.
-    fn into_binding(
-        self,
-        known: &mut BTreeMap<(ObjectName, [u8; 32]), Arc<Certificate>>,
-    ) -> Option<(HostPattern, Binding)> {
-        let name = |(namespace, name): &(String, String)| ObjectName::new(&**namespace, &**name);
-        let host = HostPattern::parse(&self.host).ok()?;
-        let pair = KeyPair::parse(self.pem.as_bytes(), self.pem.as_bytes()).ok()?;
-        let secret = name(&self.secret);
-        let certificate = known.entry((secret.clone(), pair.digest));
-        let certificate = certificate
-            .or_insert_with(|| {
-                Arc::new(Certificate {
-                    pair: Arc::new(pair),
-                    secret: Some(secret),
-                    handshakes: Arc::default(),
-                })
-            })
-            .clone();
-        let ingress = self.ingress.as_ref().map(name);
-        Some((host, Binding { certificate, ingress, missing_since: self.missing_since }))
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use portcullis_certs::testing::certificates::Authority;
+    use serde_json::json;
 
     use super::*;
 
     #[test]
-    fn bindings_survive_serialization() {
-        let pair = Arc::new(Authority::new("test").pair(&["*.a.test"]));
-        let secret = Some(ObjectName::new("default", "a"));
-        let certificate = Arc::new(Certificate { pair: pair.clone(), secret, handshakes: Arc::default() });
-        let ingress = Some(ObjectName::new("default", "web"));
-        let binding = Binding { certificate, ingress, missing_since: Some(7) };
-        for host in ["*.a.test", "x.a.test", ""].map(|host| HostPattern::parse(host).unwrap()) {
-            let text = serde_json::to_string(&Entry::new(&host, &binding).unwrap()).unwrap();
-            let entry: Entry = serde_json::from_str(&text).unwrap();
-            let (arrived_host, arrived) = entry.into_binding(&mut BTreeMap::new()).unwrap();
-            assert_eq!(arrived_host, host);
-            assert_eq!(arrived.certificate.pair.digest, pair.digest);
-            assert_eq!(arrived.certificate.secret, binding.certificate.secret);
-            assert_eq!((arrived.ingress, arrived.missing_since), (binding.ingress.clone(), Some(7)));
-        }
+    fn certificates_of_older_versions_are_read_and_written_in_their_form() {
+        let pem = Authority::new("test").pair(&["*.a.test"]).to_pem();
+        let entry = |host| json!({ "host": host, "secret": ["default", "a"], "ingress": ["default", "web"], "missing_since": 7, "pem": pem });
+        let nested = json!({ "host": "", "secret": ["", ""], "ingress": null, "missing_since": null, "pem": "", "gateway": entry("") });
+        let old = json!([entry("x.a.test"), entry("*.a.test"), entry(""), nested]);
+        let state = SuccessorState::from_json(old.to_string().as_bytes()).unwrap();
+        let mut new: serde_json::Value = serde_json::from_slice(&state.to_json().unwrap()).unwrap();
+        assert_eq!(new[3]["gateway"].as_object_mut().unwrap().remove("listener"), Some(json!("")));
+        let new = new.as_array().unwrap();
+        assert!(old.as_array().unwrap().iter().all(|entry| new.contains(entry)), "{new:?}");
     }
 
     #[test]
@@ -318,7 +239,7 @@ mod tests {
         let text = successor_state.to_json().unwrap();
         let successor = SuccessorState::from_json(&text).unwrap();
         assert_eq!(successor.withdrawals().collect::<Vec<_>>(), [([9; 32], withdrawal)]);
-        assert_eq!(successor.hosts().count(), 0);
+        assert_eq!(successor.gate.hosts().count(), 0);
         successor_state.is_sent = true;
         successor_state.record_ocsp_status(&revoked);
         successor_state.record_ocsp_status(&OcspStatus::pending([9; 32]));

@@ -1,5 +1,6 @@
 //! `portcullis certs`: lists the certificates of a running gateway.
 
+mod expiry;
 mod renew;
 
 use std::process::ExitCode;
@@ -30,6 +31,9 @@ pub struct CertsArgs {
     /// Show whether each certificate is revoked or due for renewal, according to OCSP, its CRL and ARI
     #[arg(long, conflicts_with = "ocsp")]
     pub revocation: bool,
+    /// List everything that expires by date: served chains, CAs, CRLs and client certificates
+    #[arg(long, conflicts_with_all = ["ocsp", "revocation"])]
+    pub expiry: bool,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -47,6 +51,10 @@ struct Certificate {
     algorithm: String,
     not_before: Option<String>,
     not_after: Option<String>,
+    /// The earliest date of the chain.
+    expires: Option<String>,
+    issuer: String,
+    held: Option<String>,
     hosts: Vec<String>,
     default: bool,
     ocsp: Ocsp,
@@ -97,8 +105,16 @@ impl CertsArgs {
                 staples(answer, colors())
             } else if self.revocation {
                 verdicts(answer, colors())
+            } else if self.expiry {
+                expiry::table(answer, true, now(), colors())
+                    .unwrap_or_else(|| Text::from_line("Nothing expires."))
             } else {
-                table(answer, now(), colors())
+                let mut text = table(answer, now(), colors());
+                if let Some(others) = expiry::table(answer, false, now(), colors()) {
+                    text.line("");
+                    text.append(&others);
+                }
+                text
             }
         })?;
         Ok(ExitCode::SUCCESS)
@@ -191,7 +207,9 @@ fn shortened(serial: &str) -> String {
 
 fn expiry(certificate: &Certificate, now: OffsetDateTime) -> Cell {
     let time = |text: &Option<String>| OffsetDateTime::parse(text.as_ref()?, &Rfc3339).ok();
-    let Some(end) = time(&certificate.not_after) else { return "".into() };
+    let Some(end) = time(&certificate.expires).or_else(|| time(&certificate.not_after)) else {
+        return "".into();
+    };
     let (date, left) = (end.date(), end - now);
     if end < now {
         return Cell::new(format!("{date} (expired)"), Tone::Bad);
@@ -201,6 +219,7 @@ fn expiry(certificate: &Certificate, now: OffsetDateTime) -> Cell {
     let (note, tone) = match certificate.revocation.verdict.as_str() {
         "revoked" => (", revoked", Tone::Bad),
         "revocation_announced" => (", revocation announced", Tone::Bad),
+        _ if certificate.held.is_some() => (", renewal held", Tone::Bad),
         "renewal_overdue" => (", renewal overdue", Tone::Warning),
         _ if left.whole_seconds() <= period / 2 => ("", Tone::Bad),
         _ if left.whole_seconds() <= period => ("", Tone::Warning),

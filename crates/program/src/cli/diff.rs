@@ -3,6 +3,7 @@
 //!
 //! Prints the paths of changed fields, but not the values of objects, so that Secrets can be compared too.
 
+mod certificates;
 mod objects;
 
 use std::io;
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_settings::field::display;
 use portcullis_settings::load::{ConfigMapSettings, Inputs, LoadError};
 use portcullis_settings::{Class, SettingChange, Settings};
@@ -20,6 +22,8 @@ use super::table::{Cell, Table};
 use objects::{Folder, ObjectChange};
 
 /// Compare two settings files or two folders of manifests
+///
+/// For folders, also shows the certificates that a running gateway would hold or report.
 ///
 /// Exits with 0 if there are no changes or all apply without a restart, with 3 if a change requires a restart, and
 /// with 1 on an error.
@@ -55,6 +59,8 @@ pub enum DiffError {
     TooDeep(PathBuf),
     #[error(transparent)]
     Settings(#[from] LoadError),
+    #[error(transparent)]
+    Certificates(anyhow::Error),
     #[error("cannot write the output: {0}")]
     Write(io::Error),
 }
@@ -86,6 +92,9 @@ struct Report {
     changes: Vec<Row>,
     dynamic: usize,
     restart: usize,
+    /// Certificates that the gate would hold or report.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    certificates: Vec<Diagnostic>,
 }
 
 #[derive(Debug, Serialize)]
@@ -108,20 +117,25 @@ enum ChangedItem {
 }
 
 fn compare(old: &Path, new: &Path) -> Result<Report, DiffError> {
+    let mut certificates = Vec::new();
     let (settings, objects) = match (is_folder(old)?, is_folder(new)?) {
         (false, false) => {
             (load(Some(old.to_owned()), None)?.diff(&load(Some(new.to_owned()), None)?), Vec::new())
         }
         (true, true) => {
-            let (old, new) = (Folder::read(old)?, Folder::read(new)?);
-            (folder_settings(&old)?.diff(&folder_settings(&new)?), old.changes(&new))
+            let folders = (Folder::read(old)?, Folder::read(new)?);
+            let (before, after) = (folder_settings(&folders.0)?, folder_settings(&folders.1)?);
+            let settings = before.diff(&after);
+            certificates =
+                certificates::problems((old, before), (new, after)).map_err(DiffError::Certificates)?;
+            (settings, folders.0.changes(&folders.1))
         }
         _ => return Err(DiffError::FolderAndFile(old.to_owned(), new.to_owned())),
     };
     let settings = settings.into_iter().map(ChangedItem::Setting);
     // Changes of objects never require a restart.
     let objects = objects.into_iter().map(|change| ChangedItem::Object { change, class: Class::Dynamic });
-    Ok(Report::new(settings.chain(objects)))
+    Ok(Report { certificates, ..Report::new(settings.chain(objects)) })
 }
 
 fn is_folder(path: &Path) -> Result<bool, DiffError> {
@@ -147,11 +161,11 @@ impl Report {
     fn new(changes: impl Iterator<Item = ChangedItem>) -> Self {
         let changes: Vec<_> = changes.map(|item| Row { effect: effect(item.class()), item }).collect();
         let dynamic = changes.iter().filter(|row| row.item.class() == Class::Dynamic).count();
-        Self { restart: changes.len() - dynamic, dynamic, changes }
+        Self { restart: changes.len() - dynamic, dynamic, changes, certificates: Vec::new() }
     }
 
     fn to_table(&self) -> Text {
-        if self.changes.is_empty() {
+        if self.changes.is_empty() && self.certificates.is_empty() {
             return Text::from_line("No differences.");
         }
         let mut table = Table::new(["WHAT", "CHANGE", "CLASS", "EFFECT"]);
@@ -159,6 +173,11 @@ impl Report {
         let mut text = table.render(false);
         text.line("");
         text.line(format!("{} dynamic, {} restart-requiring", self.dynamic, self.restart));
+        if !self.certificates.is_empty() {
+            text.line("");
+            text.line("Certificates after the change:");
+            self.certificates.iter().for_each(|problem| text.line(format!("  {problem}")));
+        }
         text
     }
 }

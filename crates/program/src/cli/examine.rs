@@ -32,7 +32,11 @@ pub(super) fn examine(paths: Vec<PathBuf>, settings: Settings) -> anyhow::Result
 }
 
 pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<Examined> {
-    let objects = batch.events.iter().filter(|event| !matches!(event, Event::Close(_))).count();
+    let objects = batch
+        .events
+        .iter()
+        .filter(|event| !matches!(event, Event::Close(_) | Event::Intermediates(..)))
+        .count();
     let mut origins = Origins::default();
     batch.origins.into_iter().for_each(|origin| origins.apply(origin));
     let mut ingresses = Vec::new();

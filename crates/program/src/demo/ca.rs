@@ -40,8 +40,12 @@ const VALID: Duration = Duration::days(30);
 
 impl DemoCa {
     pub fn new() -> Result<Self, rcgen::Error> {
+        Self::named("Portcullis Demo CA")
+    }
+
+    pub fn named(name: &str) -> Result<Self, rcgen::Error> {
         let mut params = valid_params(Vec::new())?;
-        params.distinguished_name.push(DnType::CommonName, "Portcullis Demo CA");
+        params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages =
             vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
@@ -77,13 +81,32 @@ impl DemoCa {
         key: KeyType,
         responder: Option<&str>,
     ) -> Result<CertificateAndKey, rcgen::Error> {
+        self.sign(host, key, |params| {
+            params.custom_extensions.extend(responder.map(authority_information_access))
+        })
+    }
+
+    pub fn issue_with(
+        &self,
+        host: &str,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Result<CertificateAndKey, rcgen::Error> {
+        self.sign(host, KeyType::Ecdsa, change)
+    }
+
+    fn sign(
+        &self,
+        host: &str,
+        key: KeyType,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Result<CertificateAndKey, rcgen::Error> {
         let serial = self.next_serial.replace(self.next_serial.get() + 1);
         let number = SerialNumber::from_slice(minimal(&serial.to_be_bytes()));
         let mut params = valid_params(vec![host.to_owned()])?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
         params.serial_number = Some(number.clone());
-        params.custom_extensions.extend(responder.map(authority_information_access));
+        change(&mut params);
         let key = match key {
             KeyType::Ecdsa => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?,
             KeyType::Rsa => KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048)?,

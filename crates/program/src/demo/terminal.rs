@@ -6,6 +6,7 @@ use std::io::{IsTerminal, Write, stdout};
 use std::time::Duration;
 
 use super::Rotations;
+use super::accidents::Accident;
 use super::files::{BOTH, DemoFiles, FILES, OCSP, ROTATED, WILD, shell};
 use super::gateway::Gateway;
 use super::load::LoadStats;
@@ -39,7 +40,7 @@ impl Terminal {
             text += &format!("\n  {}\n  {command}\n", self.paint("32", &format!("# {about}")));
         }
         text += &format!(
-            "\nReplacing the certificate of {} every {} s while clients connect. Ctrl-C ends the demo.\n\n",
+            "\nReplacing the certificate of {} every {} s while clients connect, at first also with bad ones. Ctrl-C ends the demo.\n\n",
             self.paint("1", ROTATED),
             rotate_every.as_secs_f32()
         );
@@ -52,6 +53,16 @@ impl Terminal {
         } else {
             self.write(&format!("{}\n", self.line(rotations, stats)))
         }
+    }
+
+    /// `reason` is that of the hold.
+    pub fn print_accident(&self, accident: Accident, reason: Option<&str>) {
+        let outcome = match reason {
+            Some(reason) => self.paint("32", &format!("held ({})", portcullis_base::text::printable(reason))),
+            None => self.paint("1;31", "not held"),
+        };
+        let start = if self.terminal { "\r\x1b[2K" } else { "" };
+        self.write(&format!("{start}  renewed with {}: {outcome}\n", accident.description()));
     }
 
     pub fn refresh(&self, rotations: &Rotations, stats: &LoadStats) {
@@ -72,6 +83,7 @@ impl Terminal {
         let worst = sorted.last().copied().unwrap_or_default();
         text += &format!(
             "\n{} in {} s\n  rotations    {}, {} failed; served after {} at the median, {} at most\n  \
+             bad renewals {} held, {} not held\n  \
              handshakes   {}, {} failed, {} with an older certificate than before\n  \
              requests     {}, {} failed\n  connections  {} lost\n",
             self.paint("1", "Done"),
@@ -80,6 +92,8 @@ impl Terminal {
             self.failures(rotations.failed),
             milliseconds(middle),
             milliseconds(worst),
+            rotations.held,
+            self.failures(rotations.not_held),
             stats.handshakes.get(),
             self.failures(stats.failed_handshakes.get()),
             self.failures(stats.older_certificates.get()),

@@ -83,11 +83,6 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
     ("enable-annotation-validation", Switch, NotNeeded("annotations are always validated")),
     ("enable-metrics", Switch, NotNeeded("the admin port always serves metrics")),
     (
-        "enable-ssl-chain-completion",
-        Switch,
-        Unsupported("", "put the intermediate certificates into `tls.crt`"),
-    ),
-    (
         "health-check-path",
         Value,
         Unsupported("/healthz", "the health checks are /healthz and /readyz on the admin port"),

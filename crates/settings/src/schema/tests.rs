@@ -92,6 +92,7 @@ fn lists_settings_that_require_a_restart() {
         "configmap",
         "controller-class",
         "election-id",
+        "enable-ssl-chain-completion",
         "hbone-port",
         "http-port",
         "https-port",

@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 use super::subject::Subject;
 
 pub fn is_enabled(settings: &Settings) -> bool {
-    settings.acme_email.is_some() || settings.acme_accounts.is_some()
+    settings.has_acme()
 }
 
 #[derive(Deserialize)]

@@ -24,8 +24,8 @@ use ahash::AHashMap;
 use portcullis_base::crash_marks::Refusal;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::text::SecretText;
-use portcullis_store::Event;
 use portcullis_store::objects::{Kind, ObjectName, Unknown};
+use portcullis_store::{Event, Unreadable};
 
 use self::pairing::Read;
 use super::cache::ManifestCache;
@@ -91,6 +91,10 @@ pub struct Tree {
     unknown: Claims<Unknown, Place>,
     /// Only units that have some.
     refusals: AHashMap<Arc<Place>, Vec<Refusal>>,
+    /// The invalid units, with the Secrets that they have not defined again.
+    stale: AHashMap<Arc<Place>, Vec<ObjectName>>,
+    /// The last reported summary of `stale`.
+    unreadable: Unreadable,
     schedule: Schedule,
     cache: Option<ManifestCache>,
     synced: bool,

@@ -84,10 +84,8 @@ impl Unit {
             // Names of certbot. `chain.pem` and `cert.pem` are parts of `fullchain.pem`.
             ("fullchain" | "privkey", "pem") => pem("fullchain", "privkey"),
             ("cert" | "key", "pem") => pem("cert", "key"),
-            // CA certificates, which are not served.
-            ("ca" | "ca-key" | "rootCA" | "rootCA-key" | "chain", "pem") | ("ca", "cer" | "crt" | "key") => {
-                None
-            }
+            ("ca-key" | "rootCA" | "rootCA-key", "pem") | ("ca", "key") => None,
+            _ if is_ca_bundle(path) => pair(path.to_owned(), path.to_owned()),
             // Names of mkcert. Without the key file, the first file may contain both.
             (stem, "pem") => {
                 let stem = stem.strip_suffix("-key").unwrap_or(stem);
@@ -137,6 +135,17 @@ impl Unit {
     pub fn files(&self) -> impl Iterator<Item = &Path> {
         std::iter::once(self.path.as_path()).chain(self.key.as_deref())
     }
+}
+
+/// Files whose certificates are never served as a leaf, but complete chains.
+pub fn is_ca_bundle(path: &Path) -> bool {
+    let name = path.file_name().and_then(OsStr::to_str).and_then(|name| name.rsplit_once('.'));
+    name.is_some_and(|(stem, extension)| {
+        matches!(
+            (stem, &*extension.to_ascii_lowercase()),
+            ("chain", "pem") | ("ca", "pem" | "cer" | "crt") | (_, "ca-bundle")
+        )
+    })
 }
 
 /// Hidden files, which include swap files of editors and the internal folders of mounted volumes.

@@ -5,6 +5,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::field::quoted;
+use super::secret::ACCEPT;
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
 use crate::annotations::may_restrict;
 use crate::guard_annotations;
@@ -41,10 +42,9 @@ impl Metadata {
             name,
             created: metadata.get("creationTimestamp").and_then(|field| decode_time(&field, diagnostics)),
             labels: decode_map(&metadata, "labels", diagnostics),
-            // Annotations of Secrets are never used, and kubectl stores a copy of the object there, including the
-            // private key.
+            // kubectl stores a copy of a Secret in an annotation, including the private key.
             annotations: match kind {
-                Kind::Secret => BTreeMap::new(),
+                Kind::Secret => acceptance(&metadata, diagnostics),
                 _ => {
                     let all = decode_map(&metadata, "annotations", diagnostics).into_iter();
                     all.chain(structured_annotations(&metadata))
@@ -54,6 +54,13 @@ impl Metadata {
             },
         })
     }
+}
+
+/// The only annotation of a Secret that is read.
+fn acceptance(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<String, String> {
+    let serial =
+        metadata.get("annotations").and_then(|all| Some(all.get(ACCEPT)?.text(diagnostics)?.to_owned()));
+    serial.map(|serial| (ACCEPT.to_owned(), serial)).into_iter().collect()
 }
 
 fn decode_name(

@@ -39,6 +39,10 @@ pub struct Referent {
 }
 
 impl Referent {
+    pub fn secret(name: ObjectName) -> Self {
+        Self { group: "".into(), kind: Kind::Secret.as_str().into(), name }
+    }
+
     /// Whether the object is of this kind in the core API group.
     pub fn is(&self, kind: Kind) -> bool {
         self.group.is_empty() && *self.kind == *kind.as_str()

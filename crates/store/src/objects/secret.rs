@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
-use portcullis_certs::keys::{KeyPair, KeyPairError, KeyPairWarning, Part};
+use portcullis_certs::keys::{CaCertificate, KeyPair, KeyPairError, KeyPairWarning, Part};
 use portcullis_snapshot::api_keys::ApiKeys;
 use portcullis_snapshot::limit_server::Account;
 use portcullis_snapshot::oidc::Credentials;
@@ -21,6 +21,8 @@ use super::{Diagnostics, Field, Kind, Metadata};
 
 /// `type` of Secrets with session ticket keys. Only these may have values other than PEM.
 pub const TICKET_KEYS_TYPE: &str = "portcullis.dev/session-ticket-keys";
+/// Annotation with the serial number of a certificate that the gate must not hold or report.
+pub const ACCEPT: &str = "portcullis.dev/accept-certificate";
 /// Limit for the keys of one Secret; the newest ones are used.
 const MAX_TICKET_KEYS: usize = 16;
 /// `type` of Secrets with a workload certificate, as written by Citadel.
@@ -149,6 +151,7 @@ impl Secret {
             tls => (decode_pair(tls), fields(&TLS_CERTIFICATE, &TLS_KEY, object)),
         };
         let (ca, list) = (value("ca.crt"), value("ca.crl"));
+        let pair = pair.map(|pair| pair.map(|pair| with_issuers(pair, ca.as_deref())));
         let client_ca = ca.as_deref().map(|ca| ClientCa::new(ca, list.as_deref().map(Vec::as_slice)));
         // With a certificate in `tls.crt`, `ca.crt` is only its issuer.
         let roots = value("root-cert.pem").or_else(|| ca.filter(|_| pair.is_none()));
@@ -202,6 +205,16 @@ impl Secret {
             users,
             account: None,
         }
+    }
+
+    /// Whether it is a certificate file or an issued certificate.
+    pub fn is_file(&self) -> bool {
+        self.origin == SecretOrigin::PemPair
+    }
+
+    /// `None` if it has no usable one.
+    pub fn key_pair(&self) -> Option<&Arc<KeyPair>> {
+        self.pair.as_ref()?.as_ref().ok()
     }
 
     /// Problems of the certificate and key.
@@ -319,6 +332,12 @@ fn decode_pair(
 ) -> Option<Result<Arc<KeyPair>, KeyPairError>> {
     let half = certificates.is_some() || key.is_some();
     half.then(|| KeyPair::parse(&certificates.unwrap_or_default(), &key.unwrap_or_default()).map(Arc::new))
+}
+
+/// Completes the chain from `ca.crt`.
+fn with_issuers(pair: Arc<KeyPair>, ca: Option<&Vec<u8>>) -> Arc<KeyPair> {
+    let known = ca.filter(|_| !pair.lineage.is_complete).map(|ca| CaCertificate::all_of(ca));
+    known.and_then(|known| pair.completed(&known)).map_or(pair, Arc::new)
 }
 
 /// An invalid value counts as empty, so that the certificate is reported as invalid, not as missing.

@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_certs::lifetime::Dated;
 use rustls::DistinguishedName;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{TrustAnchor, UnixTime};
@@ -74,6 +75,10 @@ impl ClientCa {
     pub fn public_pem(&self) -> Option<&str> {
         let pem = std::str::from_utf8(&self.certificates).ok().filter(|_| self.lists.is_none())?;
         pem.split("-----BEGIN ").skip(1).all(|block| block.starts_with("CERTIFICATE-")).then_some(pem)
+    }
+
+    pub fn dates(&self) -> Vec<Dated> {
+        Dated::all_of(&self.certificates, self.lists.as_deref().unwrap_or_default())
     }
 
     pub fn authorities(&self) -> Result<&Arc<ClientAuthorities>, &AuthoritiesError> {

@@ -1,3 +1,4 @@
+use portcullis_certs::testing::certificates::{Authority, PemPair};
 use portcullis_settings::choices::Source;
 use portcullis_store::Event;
 use portcullis_store::objects::ObjectName;
@@ -46,12 +47,16 @@ impl World {
     }
 
     fn judge(&mut self, before: Option<&Value>, object: &Value) -> AdmissionDecision {
+        let kind = match object["kind"].as_str() {
+            Some("Secret") => json!({ "version": "v1", "kind": "Secret" }),
+            _ => json!({ "group": "networking.k8s.io", "version": "v1", "kind": "Ingress" }),
+        };
         let review = json!({
             "apiVersion": "admission.k8s.io/v1",
             "kind": "AdmissionReview",
             "request": {
                 "uid": "1",
-                "kind": { "group": "networking.k8s.io", "version": "v1", "kind": "Ingress" },
+                "kind": kind,
                 "operation": if before.is_some() { "UPDATE" } else { "CREATE" },
                 "object": object,
                 "oldObject": before,
@@ -243,4 +248,53 @@ fn an_ingress_with_too_many_entries_is_denied() {
     large["spec"]["rules"] = json!(vec![json!({}); 100_001]);
     let refusals = World::new().judge(None, &large).refusals;
     assert!(matches!(&refusals[..], [only] if only.contains("limit of 100000 entries")), "{refusals:?}");
+}
+
+#[test]
+fn a_secret_gets_warnings_that_name_nothing_of_another_namespace_and_leaves_no_trace() {
+    const GATEWAY_API: &str = "gateway.networking.k8s.io/v1";
+    let root = Authority::new("root");
+    let (first, second) = (root.intermediate("first"), root.intermediate("second"));
+    let issue = |ca: &Authority| ca.leaf(&["b.example.com"]).valid(NOW - 999, NOW + 999_999).issue();
+    let secret = |pair: PemPair| {
+        let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
+        json!({ "kind": "Secret", "metadata": { "namespace": "shop", "name": "tls" }, "stringData": data })
+    };
+    let mut world = World::new();
+    let class = json!({ "metadata": { "name": "own" }, "spec": { "controllerName": world.settings.gateway_controller } });
+    let from = json!([{ "group": "gateway.networking.k8s.io", "kind": "Gateway", "namespace": "platform" }]);
+    let grant = json!({ "metadata": { "namespace": "shop", "name": "all" }, "spec": { "from": from, "to": [{ "group": "", "kind": "Secret" }] } });
+    let tls = json!({ "certificateRefs": [{ "namespace": "shop", "name": "tls" }] });
+    let listeners = json!([{ "name": "hidden", "hostname": "b.example.com", "port": 443, "protocol": "HTTPS", "tls": tls }]);
+    let gateway = json!({ "metadata": { "namespace": "platform", "name": "hidden" }, "spec": { "gatewayClassName": "own", "listeners": listeners } });
+    world.apply(GATEWAY_API, "GatewayClass", &class);
+    world.apply("gateway.networking.k8s.io/v1beta1", "ReferenceGrant", &grant);
+    world.apply(GATEWAY_API, "Gateway", &gateway);
+    world.apply("v1", "Secret", &secret(issue(&first)));
+
+    let broken = PemPair { key_pem: String::new(), ..issue(&first) };
+    for (pair, words) in [
+        (issue(&second), None),
+        (
+            issue(&Authority::new("(STAGING) root")),
+            Some("staging CA, which no client trusts: the previous certificate stays"),
+        ),
+        (
+            issue(&Authority::new("other").intermediate("new")),
+            Some("is served, but it leads to another root"),
+        ),
+        (issue(&first).without_chain(), Some("which the gateway adds")),
+        // The first review did not supply it.
+        (issue(&second).without_chain(), Some("is served, but it lacks its intermediate")),
+        (broken, Some("The last good certificate stays in use")),
+    ] {
+        let AdmissionDecision { refusals, warnings } = world.judge(None, &secret(pair));
+        let text = warnings.concat();
+        assert!(
+            refusals.is_empty() && words.map_or(text.is_empty(), |words| text.contains(words)),
+            "{words:?}: {text}"
+        );
+        assert!(!text.contains("platform") && !text.contains("hidden"), "{text}");
+        assert!(world.store.take_changes().is_empty());
+    }
 }

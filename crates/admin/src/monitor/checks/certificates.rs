@@ -6,6 +6,8 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::gate::Flaw;
+use portcullis_certs::keys::ClientKeys;
 use portcullis_certs::map::Certificate;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::report::Subject;
@@ -83,12 +85,16 @@ impl Checks<'_> {
         // As a server name, `*.example.com` finds the wildcard of `example.com`.
         let name = pattern.to_string();
         let without = |state| Tls { state, certificate: None, problem: None, valid_until: i64::MAX };
+        let or_valid =
+            |chosen, only_common| map.or_valid(chosen, (Some(&name), ClientKeys::ALL), only_common, self.now);
         let of_listeners = host.tls_listeners.iter().map(|listener| {
             if listener.mode == ListenerMode::TlsPassthrough {
                 return without(TlsState::Passthrough);
             }
             let judge = |certificate| self.certificate(pattern, certificate, Some(&**listener));
             let certificates = self.configuration.snapshot.certificates_of(listener, &name);
+            let certificates = certificates
+                .map(|it| if listener.uses_default_certificate { or_valid(it, true) } else { it });
             let tls = worst(certificates.map(|it| judge(Some(it)))).unwrap_or_else(|| judge(None));
             let not_issued =
                 listener.uses_default_certificate.then(|| self.not_issued(host, Some(listener), tls.state));
@@ -103,8 +109,11 @@ impl Checks<'_> {
             let wants_tls = rules.has_tls && *pattern != HostPattern::Any;
             let uses_default = wants_tls || map.default.iter().any(|it| it.certificate.pair.covers(pattern));
             let certificates = map.find(&name).or(uses_default.then_some(&map.default))?;
-            let tls =
-                worst(certificates.iter().map(|it| self.certificate(pattern, Some(&it.certificate), None)))?;
+            let tls = worst(
+                certificates
+                    .iter()
+                    .map(|it| self.certificate(pattern, Some(or_valid(&it.certificate, false)), None)),
+            )?;
             Some(Tls { problem: self.not_issued(host, None, tls.state).or(tls.problem), ..tls })
         };
         worst(of_listeners).or_else(of_ingress).unwrap_or_else(|| without(TlsState::Plain))
@@ -122,6 +131,7 @@ impl Checks<'_> {
         let problem = certificate.and_then(|certificate| self.of_certificate(state, certificate));
         let problem = problem.or_else(|| self.of_reference(state, host, listener));
         let problem = problem.or_else(|| self.of_renewal(certificate?));
+        let problem = problem.or_else(|| self.of_doubt(certificate?));
         let valid_until = certificate.map_or(i64::MAX, |it| it.pair.accepted_until);
         Tls { state, certificate: certificate.cloned(), problem, valid_until }
     }
@@ -175,6 +185,25 @@ impl Checks<'_> {
             message: format!("{subject} in Secret {secret} {fault}."),
             repair: self.repairs.certificate(secret),
             since,
+        })
+    }
+
+    /// The gate serves the certificate, although clients may reject it.
+    fn of_doubt(&self, certificate: &Certificate) -> Option<Problem> {
+        let secret = certificate.secret.as_ref()?;
+        let object = Some(ObjectRef::new(Kind::Secret, secret));
+        let mut diagnostics =
+            self.configuration.report.about(&Subject::Staple(certificate.pair.fingerprint)).iter();
+        let found = diagnostics
+            .find(|it| it.object == object && Flaw::ALL.iter().any(|flaw| flaw.reason() == it.reason))?;
+        Some(Problem {
+            state: State::Degraded,
+            reason: found.reason,
+            symptom: "Clients may reject the certificate",
+            object,
+            message: sentence(&found.message),
+            repair: self.repairs.certificate(secret),
+            since: self.now,
         })
     }
 
@@ -256,7 +285,17 @@ impl Checks<'_> {
                 _ => (source.secret.as_ref(), None),
             };
         }
-        let diagnostics = configuration.report.about(&Subject::Certificates(host.clone()));
+        let map = &configuration.snapshot.certificates;
+        let provider =
+            [Some(host.clone()), host.wildcard()].into_iter().flatten().find(|it| map.get(it).is_some());
+        let of_provider = provider.map_or(Subject::DefaultCertificate, Subject::Certificates);
+        let mut diagnostics = configuration.report.about(&Subject::Certificates(host.clone()));
+        // The hold of a wildcard or of the default certificate.
+        if diagnostics.is_empty()
+            && map.find(&host.to_string()).unwrap_or(&map.default).iter().any(|it| it.hold.is_some())
+        {
+            diagnostics = configuration.report.about(&of_provider);
+        }
         (configuration.inventory.secret_of(host), diagnostics.iter().max_by_key(|it| it.severity))
     }
 }

@@ -11,7 +11,7 @@ const HOST: &str = "h1.example";
 const REJECTED: Option<HandshakeCause> = Some(HandshakeCause::AlertUnknownCa);
 
 fn issue(name: &str, serial: u64, algorithm: Algorithm) -> (Event, CertificateId) {
-    let pair = Authority::new("test").leaf(&[HOST]).serial(serial).algorithm(algorithm).issue();
+    let pair = AUTHORITY.leaf(&[HOST]).serial(serial).algorithm(algorithm).issue();
     let data = json!({ "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem });
     let secret = apply("v1", "Secret", name, json!({ "type": "kubernetes.io/tls", "stringData": data }));
     (secret, CertificateId::of(&pair.parse().digest))

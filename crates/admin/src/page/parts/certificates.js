@@ -27,6 +27,27 @@ export function certificateTable(certificates) {
   return h("table", { class: "certificates" }, groups);
 }
 
+/** @param {Expiring[]} others CA certificates, CRLs and client certificates, by expiry */
+export function otherTable(others) {
+  const head = headCells({ Left: "", Name: "", Object: "wide", Issuer: "wide", Use: "wide", Expires: "wide number" });
+  return h("table", { class: "certificates" }, rowGroup("CAs, CRLs and client certificates", head, others.map(otherRow)));
+}
+
+/** @param {Expiring} other */
+function otherRow({ kind, object, subject, issuer, not_before, expires, warning_from }) {
+  const soon = Date.parse(warning_from) <= now;
+  return h(
+    "tr",
+    {},
+    Date.parse(expires) < now ? h("td", { class: "left bad" }, "Expired") : timeLeft({ not_before, expires, soon }),
+    h("th", { scope: "row", class: "host" }, subject ?? `CRL of ${issuer}`),
+    h("td", { class: "wide faint" }, object),
+    h("td", { class: "wide" }, issuer),
+    h("td", { class: "wide" }, code(kind)),
+    h("td", { class: "wide number" }, h("time", { datetime: expires }, isoDate(expires))),
+  );
+}
+
 /** @param {Certificate} certificate */
 function term(certificate) {
   const days = (Date.parse(certificate.expires) - now) / DAY_MS;
@@ -57,7 +78,7 @@ function certificateRow(certificate) {
   );
 }
 
-/** @param {Certificate} certificate */
+/** @param {Pick<Certificate, "not_before" | "expires" | "soon">} certificate */
 function timeLeft({ not_before, expires, soon }) {
   const end = Date.parse(expires);
   const share = Math.max(0, end - now) / Math.max(1, end - Date.parse(not_before));

@@ -3,7 +3,7 @@
 import { read } from "../api.js";
 import { h } from "../dom.js";
 import { isoDate, whole } from "../format.js";
-import { certificateTable, weekHistogram } from "../parts/certificates.js";
+import { certificateTable, otherTable, weekHistogram } from "../parts/certificates.js";
 import { changeList } from "../parts/changes.js";
 import { ROWS, empty, faint, pages, section } from "../parts/common.js";
 import { portTable } from "../parts/ports.js";
@@ -43,9 +43,11 @@ export async function problemsView() {
 
 /** @type {(place: Place) => Promise<Child>} */
 export async function certificatesView(place) {
-  const { weeks, weeks_soon, certificates, rows } = await read("expiry", { offset: place.query.offset, limit: ROWS });
+  const query = { offset: place.query.offset, limit: ROWS };
+  const { weeks, weeks_soon, certificates, rows, others } = await read("expiry", query);
   const histogram = weekHistogram(weeks, weeks_soon);
-  return [h("h1", {}, "Certificates"), histogram, certificateTable(certificates), pages(place, rows)];
+  const rest = others.length > 0 && otherTable(others);
+  return [h("h1", {}, "Certificates"), histogram, certificateTable(certificates), pages(place, rows), rest];
 }
 
 /** @type {(place: Place) => Promise<Child>} */

@@ -207,13 +207,18 @@ topics! {
     }
     "Certificates and keys" {
         AriFailed: "The renewal information of a certificate cannot be fetched.", "Check the connection to its CA.";
+        AwaitingCertificate: "A host that now names no Secret keeps its certificate until one is issued.",
+            "Nothing, unless the order fails.";
         AwaitingStaple: "A new certificate requires an OCSP staple, and waits for it.",
             "Nothing, unless its responder fails.";
         BeginWithin: "A PEM block starts in the middle of a line.", "Start it on a line of its own.";
+        CaExpired: "A CA certificate for clients or backends has expired.", "Replace or remove it.";
+        CaExpiring: "A CA certificate for clients, backends or the mesh expires soon.", "Add its successor.";
         CandidateExpired: "A new certificate or its chain has expired; the previous one stays in use.",
             "Provide a valid one.";
         CandidateNotYetValid: "A new certificate is not valid yet; the previous one stays in use.",
             "Wait, or check the clock.";
+        CandidateRevoked: "A new certificate is revoked; the previous one stays in use.", "Provide another one.";
         CertificateExpired: "The certificate has expired.", "Renew it.";
         CertificateExpiring: "The certificate expires soon.", "Renew it.";
         CertificateInvalid: "A certificate cannot be decoded.", "Replace it.";
@@ -232,6 +237,18 @@ topics! {
         HostConflict: "Several Secrets are named for a host; the message says which one is used.",
             "Remove one of the entries.";
         HostMismatch: "The certificate does not cover the host.", "Use one with that name.";
+        CrlExpired: "A CRL for clients, backends or the mesh has expired.", "Store a newer one.";
+        CrlExpiring: "A CRL for clients, backends or the mesh expires soon.", "Store a newer one.";
+        KeyTypeLost: "A new certificate has another key type than the previous one.",
+            "Add a certificate of the old type if clients need it, or [accept it](certificates.md#the-gate).";
+        RootChanged: "A new certificate leads to another root that is not public.",
+            "Restore the previous CA, or [accept it](certificates.md#the-gate).";
+        SelfSignedCertificate: "A self-signed certificate follows an issued one.",
+            "Replace it, or [accept it](certificates.md#the-gate).";
+        ServerAuthUsageMissing: "The extended key usage of a certificate lacks `serverAuth`.", "Get a server certificate.";
+        StagingCertificate: "A certificate is from the staging environment of a public CA.",
+            "Order it from the production directory, or [accept it](certificates.md#the-gate).";
+        TemporaryCertificate: "A certificate is the temporary one of cert-manager.", "Check why its order does not finish.";
         IntermediateMissing: "The chain lacks an intermediate certificate.", "Append it to the certificate.";
         InvalidTicketKey: "A session ticket key is invalid and ignored.", "Generate it with `portcullis tickets`.";
         IssuerUnavailable: "The source of automatic certificates does not work.", "Remove the cause in the message.";

@@ -12,7 +12,7 @@ use rustls::{PeerIncompatible, SignatureScheme, SupportedCipherSuite};
 use super::{Client, receive, sent, server};
 use crate::keys::{Algorithm, ClientKeys};
 use crate::testing::certificates::{Authority, Leaf};
-use crate::{KeyPair, Resolver};
+use crate::{ErrorKind, Gate, KeyPair, Resolver};
 
 const DAY: i64 = 86_400;
 
@@ -289,4 +289,32 @@ fn an_earlier_certificate_takes_over_a_shared_name_after_expiry() {
     let resolver = resolver_of(&[&long, &short]);
     expect(&resolver, "a.test", &short);
     expect_in_days(&resolver, 2, "a.test", &long);
+}
+
+#[test]
+fn the_fallback_serves_unknown_names_before_the_default() {
+    let [own, other, default] = [["a.test"], ["b.test"], ["default.test"]].map(|names| pair(&names));
+    let (resolver, fallback) = (Resolver::new(default.clone()), Resolver::without_default());
+    resolver.insert(own.clone());
+    fallback.replace_all([pair(&["a.test"]), other.clone()]);
+    resolver.set_fallback(Some(fallback));
+    for (name, pair) in [("a.test", &own), ("b.test", &other), ("c.test", &default)] {
+        Client::new().expect(&resolver, name, pair);
+    }
+}
+
+#[test]
+fn a_renewal_is_completed_or_refused_also_as_the_default() {
+    let issuing = Authority::new("root").intermediate("issuing");
+    let old = issue(issuing.leaf(&["a.test"]));
+    let resolver = Resolver::new(old.clone());
+    let refused = resolver.renew(Gate::strict(), &old, pair(&["a.test"])).unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::IntermediateMissing);
+    Client::new().expect(&resolver, "a.test", &old);
+
+    let new = issuing.leaf(&["a.test"]).issue();
+    let bare = KeyPair::parse(&new.leaf_pem, &new.key_pem).unwrap();
+    resolver.renew(Gate::strict(), &old, bare).unwrap();
+    Client::new().expect(&resolver, "a.test", &KeyPair::parse(new.certificates_pem(), &new.key_pem).unwrap());
+    assert_eq!(resolver.key_pairs(), []);
 }

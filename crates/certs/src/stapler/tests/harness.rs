@@ -104,7 +104,7 @@ impl Harness {
             now: Box::new(move || wall(started_at, &offset)),
             chance: Box::new(|| 0.5),
             fetch: Arc::new(FetchOf(fake.clone())),
-            metrics: OcspMetrics::default(),
+            observe: Box::new(|_, _| {}),
         };
         let (updates, inbox) = mpsc::unbounded_channel();
         let (outbox, events) = mpsc::channel(1);

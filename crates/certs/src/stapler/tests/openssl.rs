@@ -72,7 +72,7 @@ async fn first_event(ca: &Ca, signer: (&[u8], String), status: &str, path: &str)
         OcspSettings { allowed_cidrs: vec!["127.0.0.0/8".parse().unwrap()], ..OcspSettings::default() };
     let (updates, inbox) = mpsc::unbounded_channel();
     let (outbox, mut events) = mpsc::channel(8);
-    tokio::spawn(run(Environment::system(OcspMetrics::default()), None, settings, inbox, outbox));
+    tokio::spawn(run(Environment::system(), None, settings, inbox, outbox));
     updates.send(Update::Add(wanted)).unwrap();
     loop {
         let StapleEvent::Status(status) = events.recv().await.unwrap() else { continue };

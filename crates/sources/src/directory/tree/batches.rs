@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{DUPLICATE, Diagnostic, Severity, quoted};
+use portcullis_store::Unreadable;
 
 use super::super::content::MIN_REFUSED_TEXT;
 use super::super::diagnostics::{Capped, file_error};
@@ -23,16 +24,25 @@ impl Tree {
             diagnostics: self.take_diagnostics(),
             health: self.take_health(),
             outdated: self.take_outdated(),
+            unreadable: self.take_unreadable(),
             synced: self.synced,
             ..Batch::default()
         };
-        let Batch { events, origins, diagnostics, health, outdated, .. } = &batch;
+        let Batch { events, origins, diagnostics, health, outdated, unreadable, .. } = &batch;
         let news = !events.is_empty()
             || !origins.is_empty()
             || !diagnostics.is_empty()
             || health.is_some()
-            || outdated.is_some();
+            || outdated.is_some()
+            || unreadable.is_some();
         (first || news).then_some(batch)
+    }
+
+    fn take_unreadable(&mut self) -> Option<Unreadable> {
+        let secrets = self.stale.values().flatten().cloned().collect();
+        let current =
+            Unreadable { secrets, has_manifests: self.stale.keys().any(|place| place.unit.key.is_none()) };
+        (std::mem::replace(&mut self.unreadable, current) != self.unreadable).then(|| self.unreadable.clone())
     }
 
     /// Passes on the current texts of manifests that are about to be read again, in case the generation dies of their new

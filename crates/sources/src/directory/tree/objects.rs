@@ -15,6 +15,8 @@ use portcullis_store::Event;
 use portcullis_store::budget::{SharedFile, has_unknown_hosts, is_compared_with_last_good};
 use portcullis_store::objects::{Object, Unknown};
 
+use portcullis_store::objects::{Kind, ObjectName};
+
 use super::super::content::{self, Content, Defined};
 use super::super::diagnostics::file_error;
 use super::super::read::{ReadError, Stamps};
@@ -58,6 +60,11 @@ impl Tree {
         // Missing objects may be in an invalid document.
         let (mut objects, gone): (Vec<_>, Vec<_>) =
             before.into_vec().into_iter().filter(|(id, _)| !kept.contains(id)).partition(|_| content.broken);
+        if content.broken {
+            self.stale.insert(place.clone(), secrets(&objects));
+        } else {
+            self.stale.remove(place);
+        }
         objects.extend(defined);
         for defined in content.objects {
             self.define(place, defined, Event::Apply);
@@ -178,6 +185,13 @@ impl Tree {
     fn keep(&mut self, place: &Arc<Place>, stamps: Stamps, diagnostics: Vec<Diagnostic>) {
         self.keep_silently(place, stamps);
         if let Some(known) = self.units.get_mut(place) {
+            let of_pair = place
+                .unit
+                .key
+                .as_ref()
+                .map(|_| ObjectName::new(self.namespace.clone(), place.unit.secret_name()));
+            self.stale
+                .insert(place.clone(), of_pair.map_or_else(|| secrets(&known.objects), |name| vec![name]));
             known.diagnostics = diagnostics.into();
             self.dirty.insert(place.clone());
         }
@@ -213,6 +227,7 @@ impl Tree {
 
     fn forget(&mut self, place: &Arc<Place>) {
         self.schedule.forget(place);
+        self.stale.remove(place);
         self.again.extend(self.halves.set(place, None));
         self.folders.remove(place);
         self.note_unknown(place, &[]);
@@ -226,6 +241,10 @@ impl Tree {
         }
         self.dirty.insert(place.clone());
     }
+}
+
+fn secrets(objects: &[(ObjectId, u64)]) -> Vec<ObjectName> {
+    objects.iter().filter(|((kind, _), _)| *kind == Kind::Secret).map(|((_, name), _)| name.clone()).collect()
 }
 
 /// Takes the stand-ins that the store needs. `before` are the previous objects of the file.

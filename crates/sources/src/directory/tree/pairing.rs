@@ -4,11 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Severity};
-use portcullis_certs::keys::{FileContents, KeyPairError, Part};
+use portcullis_certs::keys::{CaCertificate, FileContents, KeyPairError, Part};
+use portcullis_store::Event;
 
 use super::super::diagnostics::file_error;
 use super::super::halves::Half;
 use super::super::read::{self, Contents, FileProblem, ReadError, Stamps};
+use super::super::unit::is_ca_bundle;
 use super::{Place, Tree};
 
 pub(super) enum Read {
@@ -35,10 +37,19 @@ impl Tree {
 
     fn read_single(&mut self, place: &Arc<Place>, file: &Path) -> Result<Read, ReadError> {
         let (bytes, _) = read::read_file(file)?;
+        let authorities = CaCertificate::all_of(&bytes);
+        let intermediates = authorities.iter().filter(|it| !it.is_root).count();
+        if intermediates > 0 {
+            self.events.push(Event::Intermediates(self.namespace.clone(), authorities.clone()));
+        }
+        if is_ca_bundle(file) {
+            return Ok(Read::NoSecret(None));
+        }
         let half = Half { file: file.to_owned(), contents: FileContents::of(&bytes) };
         self.again.extend(self.halves.set(place, Some(half.clone())));
+        let had_pair = self.units.get(place).is_some_and(|known| !known.objects.is_empty());
         // Other extensions are also common for CA bundles and DH parameters.
-        let expects_pair = self.units.get(place).is_some_and(|known| !known.objects.is_empty())
+        let expects_pair = had_pair
             || file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("crt"))
             || file != *place.unit.path;
         let failed = |problem| Err(ReadError { file: file.to_owned(), problem });
@@ -58,6 +69,11 @@ impl Tree {
                     key => Ok(Read::Contents([bytes, key?.0])),
                 },
             },
+            (FileContents::Certificates { count, .. }, None)
+                if intermediates > 0 && count == authorities.len() && !had_pair =>
+            {
+                Ok(Read::NoSecret(None))
+            }
             (FileContents::Certificates { .. }, None) if expects_pair => failed(FileProblem::KeyMissing),
             (FileContents::Certificates { .. }, None) if is_part_of_full_chain(file) => {
                 Ok(Read::NoSecret(None))

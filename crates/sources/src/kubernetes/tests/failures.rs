@@ -27,6 +27,7 @@ fn only_differences_are_sent_after_an_expired_version() {
                 Event::Delete(_, name) => ("delete", name.name.to_string()),
                 Event::Close(_)
                 | Event::File(_)
+                | Event::Intermediates(..)
                 | Event::Staple(_)
                 | Event::StapleGone(_)
                 | Event::Revocation(..)

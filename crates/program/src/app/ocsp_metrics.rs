@@ -1,4 +1,4 @@
-//! Metrics of the OCSP source.
+//! Metrics of the requests to OCSP responders.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ impl OcspMetrics {
         );
     }
 
-    pub(super) fn count(&self, result: &'static str, elapsed: Duration) {
+    pub fn count(&self, result: &'static str, elapsed: Duration) {
         self.fetches.get_or_create(&ResultLabel { result }).inc();
         self.duration.observe(elapsed.as_secs_f64());
     }

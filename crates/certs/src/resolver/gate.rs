@@ -1,0 +1,75 @@
+use portcullis_base::clock;
+
+use super::error::{Cause, Error};
+use super::key_pair::KeyPair;
+use crate::gate::{Candidate, Choice, choose};
+use crate::keys::CaCertificate;
+
+/// Decides whether a renewal may replace a certificate, by comparing the two.
+///
+/// | the renewal | [`Gate::new`] | [`Gate::strict`] |
+/// |---|---|---|
+/// | is expired, not yet valid or not for servers, or lacks a name | refused | refused |
+/// | is from a staging CA, or a temporary one of cert-manager | refused | refused |
+/// | lacks an intermediate that the old chain has | completed | completed |
+/// | lacks another intermediate | refused for a public CA, else a warning | refused |
+/// | has another private root or key type, or is self-signed | a warning | refused |
+///
+/// Anything may replace a certificate that is no longer valid.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Gate {
+    is_strict: bool,
+}
+
+/// A renewal that has passed a [`Gate`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Renewal {
+    /// The new certificate, with the intermediates of the old one that it lacked.
+    pub pair: KeyPair,
+    /// Why some clients may still reject it.
+    pub warning: Option<Error>,
+}
+
+impl Gate {
+    /// Creates a gate that refuses what clients surely reject.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Creates a gate that also refuses what would otherwise be a warning.
+    pub fn strict() -> Self {
+        Self { is_strict: true }
+    }
+
+    /// Checks `new` as the replacement of `old`. [`Resolver::renew`](crate::Resolver::renew) also applies the result.
+    ///
+    /// # Errors
+    ///
+    /// `old` should stay in use.
+    pub fn check(self, old: &KeyPair, new: KeyPair) -> Result<Renewal, Error> {
+        self.check_with(old, new, |_| false)
+    }
+
+    pub(super) fn check_with(
+        self,
+        old: &KeyPair,
+        new: KeyPair,
+        is_revoked: impl Fn(&KeyPair) -> bool,
+    ) -> Result<Renewal, Error> {
+        let known: Vec<_> = old.chain().iter().skip(1).cloned().filter_map(CaCertificate::new).collect();
+        let (is_new_revoked, now) = (is_revoked(&new), clock::now());
+        let pair = new.inner().completed(&known).map_or(new, KeyPair::new);
+        if !old.inner().is_accepted_at(now) || is_revoked(old) {
+            return Ok(Renewal { pair, warning: None });
+        }
+        if let Some(name) = old.inner().hosts().find(|name| !pair.inner().covers(name)) {
+            return Err(Error(Cause::NameMissing(name.to_string())));
+        }
+        let candidate = Candidate { pair: pair.inner(), is_revoked: is_new_revoked };
+        match choose(&[old.inner()], candidate, self.is_strict, now) {
+            Choice::Hold { flaw, .. } => Err(Error(Cause::Flaw(flaw))),
+            Choice::Serve(flaw) => Ok(Renewal { pair, warning: flaw.map(|flaw| Error(Cause::Flaw(flaw))) }),
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! Certificates that are served although some clients may reject them.
+//!
+//! A new root or key type only shows at the moment of the change, and may be intended. So the warning is remembered, and
+//! ends by itself.
+
+use imbl::OrdMap;
+use portcullis_certs::gate::Flaw;
+use portcullis_certs::keys::{KeyPair, Lineage};
+use serde::{Deserialize, Serialize};
+
+/// In seconds.
+const DURATION: i64 = 24 * 3600;
+
+/// By the fingerprint of the leaf.
+pub type Doubts = OrdMap<[u8; 32], Doubt>;
+
+/// Generations exchange it, so the names of its fields must not change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Doubt {
+    pub leaf: [u8; 32],
+    /// [`KeyPair::digest`]: a completed chain is judged again.
+    pub(crate) chain: [u8; 32],
+    pub(super) flaw: Flaw,
+    /// Of the certificate that it replaced.
+    pub(super) before: Lineage,
+    /// In Unix seconds.
+    pub(crate) until: i64,
+}
+
+impl Doubt {
+    pub(super) fn new(flaw: Flaw, before: &KeyPair, pair: &KeyPair, now: i64) -> Self {
+        let (before, until) = (before.lineage.clone(), now.saturating_add(DURATION));
+        Self { leaf: pair.fingerprint, chain: pair.digest, flaw, before, until }
+    }
+}

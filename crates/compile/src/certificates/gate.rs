@@ -1,0 +1,154 @@
+//! The gate as all sources of certificates use it: with the settings, the revocations and what the operator accepts.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::gate::{self, Candidate, Choice, Flaw};
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Binding, CertificateMap, HostCertificates};
+use portcullis_settings::Settings;
+use portcullis_store::Store;
+use portcullis_store::objects::{ACCEPT_CERTIFICATE, SecretOrigin};
+
+use super::doubts::{Doubt, Doubts};
+use super::validity::date;
+
+/// Seconds between two checks of a hold that depends on routes.
+pub(crate) const RECHECK: i64 = 60;
+
+/// For one compile.
+pub struct Gate<'a> {
+    pub store: &'a Store,
+    pub settings: &'a Settings,
+    /// In Unix seconds.
+    pub now: i64,
+    doubts: Doubts,
+    raised: RefCell<Vec<Doubt>>,
+    routed: OnceCell<BTreeSet<HostPattern>>,
+}
+
+impl<'a> Gate<'a> {
+    /// `doubts` are those of the previous compile.
+    pub fn new(store: &'a Store, settings: &'a Settings, doubts: Doubts, now: i64) -> Self {
+        Self { store, settings, now, doubts, raised: RefCell::default(), routed: OnceCell::new() }
+    }
+
+    /// Whether clients accept the certificate, as far as the gateway knows. Only such a one holds back another.
+    pub(crate) fn is_good(&self, binding: &Binding) -> bool {
+        let pair = &binding.certificate.pair;
+        binding.certificate.secret.is_some()
+            && pair.is_accepted_at(self.now)
+            && !self.store.is_revoked(&pair.fingerprint)
+    }
+
+    /// `pair` is that of `secret`, and `serving` must be [good](Self::is_good).
+    pub(super) fn choose(&self, serving: &[Binding], secret: &ObjectName, pair: &KeyPair) -> Choice {
+        if serving.is_empty() || self.accepts(secret, pair) {
+            return Choice::Serve(None);
+        }
+        let pairs: Vec<_> = serving.iter().map(|binding| &*binding.certificate.pair).collect();
+        let candidate = Candidate { pair, is_revoked: self.store.is_revoked(&pair.fingerprint) };
+        let is_strict = self.settings.strict_renewals;
+        let mut doubts = pairs.iter().filter_map(|it| self.doubts.get(&it.fingerprint));
+        let reverts = doubts.any(|doubt| Flaw::between(&doubt.before, &pair.lineage).is_none());
+        match gate::choose(&pairs, candidate, is_strict && !reverts, self.now) {
+            Choice::Serve(_) if reverts => Choice::Serve(None),
+            choice => choice,
+        }
+    }
+
+    /// Records that `pair` replaces `before` despite `flaw`.
+    pub(super) fn raise(&self, flaw: Flaw, before: &KeyPair, pair: &KeyPair) {
+        let mut raised = self.raised.borrow_mut();
+        // The hosts of one certificate mostly follow each other.
+        if raised.last().is_none_or(|last| last.chain != pair.digest) {
+            raised.push(Doubt::new(flaw, before, pair, self.now));
+        }
+    }
+
+    pub(crate) fn take_raised(&self) -> Vec<Doubt> {
+        self.raised.take()
+    }
+
+    /// Whether the operator has accepted `pair`, which is from `secret`.
+    pub(crate) fn accepts(&self, secret: &ObjectName, pair: &KeyPair) -> bool {
+        let annotation =
+            self.store.secret(secret).and_then(|it| it.metadata.annotations.get(ACCEPT_CERTIFICATE));
+        let digits =
+            |serial: &str| serial.trim().replace(':', "").trim_start_matches('0').to_ascii_lowercase();
+        let mut serials = annotation.into_iter().chain(&self.settings.accept_certificates);
+        serials.any(|serial| !serial.is_empty() && digits(serial) == digits(&pair.serial))
+    }
+
+    pub(crate) fn accepts_current(&self, secret: &ObjectName) -> bool {
+        self.store.secret(secret).and_then(|it| it.key_pair()).is_some_and(|pair| self.accepts(secret, pair))
+    }
+
+    /// The end of a message about the certificate that `secret` has now.
+    pub(crate) fn advice(&self, secret: &ObjectName) -> String {
+        let Some((secret, pair)) = self.store.secret(secret).and_then(|it| Some((it, it.key_pair()?))) else {
+            return "replace it".into();
+        };
+        let place = match secret.origin {
+            SecretOrigin::Object => format!("the annotation {ACCEPT_CERTIFICATE}"),
+            SecretOrigin::PemPair => "the setting accept-certificates".into(),
+        };
+        format!("replace it, or accept it with {place}: \"{}\"", pair.serial)
+    }
+
+    /// The reason and the message of the warning about `pair`, which is served from `secret`.
+    pub(crate) fn warning(
+        &self,
+        secret: &ObjectName,
+        pair: &KeyPair,
+        doubt: Option<&Doubt>,
+    ) -> Option<(&'static str, String)> {
+        let doubt = doubt.filter(|doubt| doubt.chain == pair.digest);
+        let flaw =
+            Flaw::inherent(pair).or(doubt.map(|doubt| doubt.flaw)).filter(|_| !self.accepts(secret, pair))?;
+        let end = doubt
+            .filter(|doubt| doubt.flaw == flaw)
+            .map(|it| format!(". The warning ends on {}", date(it.until)));
+        let (what, advice) = (flaw.predicate(), self.advice(secret));
+        Some((
+            flaw.reason(),
+            format!("the certificate is served, but it {what}: {advice}{}", end.unwrap_or_default()),
+        ))
+    }
+
+    /// Whether a host with routes would get the certificate for the name `pattern`.
+    pub(super) fn is_needed(&self, pattern: &HostPattern, served: &CertificateMap) -> bool {
+        let routed = self.routed.get_or_init(|| {
+            let of_ingresses =
+                self.store.hosts().into_iter().filter(|host| !self.store.routes_for(host).is_empty());
+            of_ingresses.chain(self.store.gateways().hosts_without_secret().cloned()).collect()
+        });
+        let inherits =
+            |host: &HostPattern| host.wildcard().as_ref() == Some(pattern) && served.get(host).is_none();
+        routed.contains(pattern)
+            || match pattern {
+                HostPattern::Exact(_) => {
+                    pattern.wildcard().is_some_and(|wildcard| routed.contains(&wildcard))
+                }
+                HostPattern::Wildcard(_) | HostPattern::Any => routed.iter().any(inherits),
+            }
+    }
+
+    /// How many seconds the certificate of a deleted Secret stays in use.
+    pub(super) fn grace(&self) -> i64 {
+        i64::try_from(self.settings.secret_grace_period.as_secs()).unwrap_or(i64::MAX)
+    }
+}
+
+/// The certificates of a host that has none of its own.
+pub(crate) fn inherited<'a>(served: &'a CertificateMap, host: &HostPattern) -> &'a Arc<HostCertificates> {
+    host.wildcard().and_then(|wildcard| served.get(&wildcard)).unwrap_or(&served.default)
+}
+
+/// The Secrets that stand for issued certificates have no namespace.
+pub(crate) fn is_issued(secret: &ObjectName) -> bool {
+    secret.namespace.is_empty()
+}

@@ -1,0 +1,92 @@
+//! Renewals that would take the host down, and that the gateway must hold.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use http::Request;
+use http::header::HOST;
+use http_body_util::Full;
+use portcullis_base::http_exchange::response;
+use rcgen::ExtendedKeyUsagePurpose;
+use time::OffsetDateTime;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::ca::{CertificateAndKey, DemoCa};
+use super::files::{DemoFiles, ROTATED};
+
+/// A renewal that is not reported as held within this time counts as failed.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy)]
+pub enum Accident {
+    Expired,
+    Staging,
+    OtherName,
+    OtherKey,
+    Early,
+    ForClients,
+}
+
+impl Accident {
+    pub const ALL: [Self; 6] =
+        [Self::Expired, Self::Staging, Self::OtherName, Self::OtherKey, Self::Early, Self::ForClients];
+
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Expired => "an expired certificate",
+            Self::Staging => "a certificate of a staging CA",
+            Self::OtherName => "a certificate for another name",
+            Self::OtherKey => "a certificate with the wrong key",
+            Self::Early => "a certificate for tomorrow",
+            Self::ForClients => "a client certificate",
+        }
+    }
+
+    /// Stores the renewal, and returns the reason for which the gateway holds it.
+    pub async fn try_on(
+        self,
+        authority: &DemoCa,
+        files: &DemoFiles,
+        admin: SocketAddr,
+    ) -> anyhow::Result<Option<String>> {
+        files.rotate(&self.issue(authority)?)?;
+        let held = async {
+            loop {
+                let answer = certificates(admin).await?;
+                let mut all = answer["certificates"].as_array().into_iter().flatten();
+                if let Some(reason) = all.find_map(|certificate| certificate["held"].as_str()) {
+                    return Ok(reason.to_owned());
+                }
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(TIMEOUT, held).await.ok().transpose()
+    }
+
+    fn issue(self, authority: &DemoCa) -> Result<CertificateAndKey, rcgen::Error> {
+        let (now, day) = (OffsetDateTime::now_utc(), time::Duration::days(1));
+        match self {
+            Self::Expired => {
+                authority.issue_with(ROTATED, |it| (it.not_before, it.not_after) = (now - day * 2, now - day))
+            }
+            Self::Early => authority.issue_with(ROTATED, |it| it.not_before = now + day),
+            Self::ForClients => authority
+                .issue_with(ROTATED, |it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]),
+            Self::Staging => DemoCa::named("(STAGING) Portcullis Demo CA")?.issue_with(ROTATED, |_| {}),
+            Self::OtherName => authority.issue_with("other.demo.test", |_| {}),
+            Self::OtherKey => {
+                let key = rcgen::KeyPair::generate()?.serialize_pem();
+                Ok(CertificateAndKey { key, ..authority.issue_with(ROTATED, |_| {})? })
+            }
+        }
+    }
+}
+
+async fn certificates(admin: SocketAddr) -> anyhow::Result<serde_json::Value> {
+    const MAX_BODY: usize = 16 << 20;
+    let request =
+        Request::get("/api/v1/certificates").header(HOST, admin.to_string()).body(Full::default())?;
+    let response = response(TcpStream::connect(admin).await?, request, MAX_BODY).await?;
+    Ok(serde_json::from_slice(response.body())?)
+}

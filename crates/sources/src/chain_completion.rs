@@ -1,0 +1,132 @@
+//! Downloads the intermediates that chains lack, from the issuer's URL in their last certificate
+//! (`enable-ssl-chain-completion`).
+//!
+//! Tenants choose these URLs, so the address rules of OCSP apply, and each namespace has its own downloads.
+
+use std::collections::HashMap;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use portcullis_base::causes::with_causes;
+use portcullis_base::fair_queue::FairSlots;
+use portcullis_base::names::responder::ResponderUrl;
+use portcullis_certs::keys::CaCertificate;
+use portcullis_certs::map::Certificate;
+use portcullis_certs::stapler::OcspSettings;
+use portcullis_store::Event;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{AbortHandle, spawn_local};
+use tokio::time::sleep;
+
+use crate::Batch;
+use crate::revocation::http::{self, Get};
+
+/// In bytes.
+const MAX_BODY: usize = 64 * 1024;
+const MAX_CONCURRENT: usize = 8;
+const MAX_PER_NAMESPACE: usize = 2;
+const MAX_WAITING: usize = 1024;
+const FIRST_RETRY: Duration = Duration::from_secs(5);
+const LAST_RETRY: Duration = Duration::from_secs(3600);
+
+/// A namespace and a URL.
+type Key = (Arc<str>, Box<str>);
+
+/// Must be used on a local runtime.
+pub struct ChainCompletion {
+    shared: Rc<Shared>,
+    /// By the fingerprint of the leaf.
+    wanted: HashMap<[u8; 32], Rc<Download>>,
+    downloads: HashMap<Key, Weak<Download>>,
+}
+
+struct Shared {
+    settings: watch::Sender<Arc<OcspSettings>>,
+    slots: FairSlots<Arc<str>>,
+    batches: mpsc::Sender<Batch>,
+}
+
+/// Retries until it succeeds or is dropped.
+struct Download(AbortHandle);
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl ChainCompletion {
+    pub fn new(settings: OcspSettings, batches: mpsc::Sender<Batch>) -> Self {
+        let slots = FairSlots::new(MAX_CONCURRENT, MAX_PER_NAMESPACE, MAX_WAITING);
+        let shared = Rc::new(Shared { settings: watch::Sender::new(settings.into()), slots, batches });
+        Self { shared, wanted: HashMap::new(), downloads: HashMap::new() }
+    }
+
+    pub fn set(&self, settings: OcspSettings) {
+        self.shared.settings.send_replace(settings.into());
+    }
+
+    /// `added` are new or changed certificates in use; `dropped` are the leaves that no longer are.
+    pub fn follow(&mut self, added: &[Arc<Certificate>], dropped: &[[u8; 32]]) {
+        for Certificate { pair, secret, .. } in added.iter().map(Arc::as_ref) {
+            match secret.as_ref().zip(pair.issuer_url.clone()) {
+                Some((secret, url)) => {
+                    let download = self.download((secret.namespace.clone(), url));
+                    self.wanted.insert(pair.fingerprint, download)
+                }
+                None => self.wanted.remove(&pair.fingerprint),
+            };
+        }
+        dropped.iter().for_each(|leaf| drop(self.wanted.remove(leaf)));
+        if self.downloads.len() > 2 * self.wanted.len() {
+            self.downloads.retain(|_, download| download.strong_count() > 0);
+        }
+    }
+
+    fn download(&mut self, key: Key) -> Rc<Download> {
+        self.downloads.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let download =
+                Rc::new(Download(spawn_local(self.shared.clone().run(key.clone())).abort_handle()));
+            self.downloads.insert(key, Rc::downgrade(&download));
+            download
+        })
+    }
+}
+
+impl Shared {
+    async fn run(self: Rc<Self>, (namespace, url): Key) {
+        let mut pause = FIRST_RETRY;
+        let found = loop {
+            match self.attempt(&namespace, &url).await {
+                Ok(found) => break found,
+                Err(error) => {
+                    let error = with_causes(&error);
+                    tracing::warn!(%namespace, %url, %error, "cannot download the issuer of a certificate");
+                }
+            }
+            sleep(pause).await;
+            pause = LAST_RETRY.min(pause * 2);
+        };
+        // The control loop only ends with the process.
+        let _ = self
+            .batches
+            .send(Batch { events: vec![Event::Intermediates(namespace, found)], ..Batch::default() })
+            .await;
+    }
+
+    async fn attempt(&self, namespace: &Arc<str>, url: &str) -> anyhow::Result<Vec<CaCertificate>> {
+        let url = ResponderUrl::parse(url)?;
+        let _slot = self.slots.acquire(namespace.clone()).await.context("too many downloads are waiting")?;
+        let settings = self.settings.borrow().clone();
+        let (header, roots, received) = (None, Vec::new(), Arc::default());
+        let response =
+            http::get(Get { url, trusted: false, header, roots, max_body: MAX_BODY, settings, received })
+                .await?;
+        ensure!(response.status().is_success(), "the response has the status {}", response.status().as_u16());
+        let found = CaCertificate::all_of(response.body());
+        ensure!(!found.is_empty(), "the response is no CA certificate in DER or PEM");
+        Ok(found)
+    }
+}

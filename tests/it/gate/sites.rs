@@ -1,0 +1,152 @@
+//! One host for each source of certificates, and a client that verifies them.
+
+use std::net::TcpStream;
+use std::sync::{Arc, LazyLock};
+
+use portcullis::testing::backend::Backend;
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::wire::Wire;
+use portcullis_base::pem;
+use rustls::{ClientConfig, RootCertStore};
+
+use crate::gateway::{Gateway, Setup};
+use crate::launcher::Folder;
+use crate::manifests::{Ingress, secret};
+
+/// A CA that alternates between two intermediates.
+pub struct Pki {
+    pub root: Authority,
+    pub first: Authority,
+    pub second: Authority,
+}
+
+impl Pki {
+    pub fn new() -> Self {
+        let root = Authority::new("root");
+        Self { first: root.intermediate("first"), second: root.intermediate("second"), root }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Source {
+    Ingress,
+    Listener,
+    ListenerSet,
+    File,
+    Default,
+}
+
+pub const SOURCES: [Source; 5] =
+    [Source::Ingress, Source::Listener, Source::ListenerSet, Source::File, Source::Default];
+
+impl Source {
+    pub fn host(self) -> String {
+        format!("{}.example", self.name())
+    }
+
+    fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    /// The name and the text of its file.
+    pub fn file(self, pair: &PemPair) -> (String, String) {
+        match self {
+            Self::File => ("file.pem".into(), pair.certificates_pem() + &pair.key_pem),
+            _ => (self.name() + ".yaml", secret(&self.name(), pair)),
+        }
+    }
+
+    pub fn write(self, folder: &Folder, pair: &PemPair) {
+        let (name, text) = self.file(pair);
+        folder.write(&format!("manifests/{name}"), &text);
+    }
+}
+
+pub const API: &str = "---\napiVersion: gateway.networking.k8s.io/v1\nkind:";
+
+/// A Gateway with these listeners, and a route for all their hosts.
+pub fn edge(listeners: &[String]) -> String {
+    format!(
+        "{API} GatewayClass\nmetadata: {{name: portcullis}}\nspec: {{controllerName: portcullis.dev/gateway-controller}}\n\
+         {API} Gateway\nmetadata: {{name: edge}}\n\
+         spec: {{gatewayClassName: portcullis, allowedListeners: {{namespaces: {{from: Same}}}}, listeners: [{}]}}\n{}",
+        listeners.join(", "),
+        route("Gateway", "edge")
+    )
+}
+
+fn route(kind: &str, parent: &str) -> String {
+    format!(
+        "{API} HTTPRoute\nmetadata: {{name: {parent}}}\n\
+         spec: {{parentRefs: [{{kind: {kind}, name: {parent}}}], rules: [{{backendRefs: [{{name: web, port: 80}}]}}]}}\n"
+    )
+}
+
+/// Without a Secret, it uses files and issuers.
+pub fn listener(host: &str, secret: Option<&str>) -> String {
+    let tls = secret.map_or_else(
+        || "options: {portcullis.dev/default-certificate: 'true'}".to_owned(),
+        |secret| format!("certificateRefs: [{{name: {secret}}}]"),
+    );
+    let name = host.replace("*.", "all-").replace('.', "-");
+    format!("{{name: {name}, hostname: '{host}', port: 443, protocol: HTTPS, tls: {{{tls}}}}}")
+}
+
+/// Without a Secret, it uses files, issuers and the default certificate.
+pub fn ingress(host: &str, secret: Option<&str>) -> String {
+    let ingress = Ingress::new(&host.replace('.', "-"), host).path("Prefix", "/", "web");
+    ingress.tls(secret.unwrap_or("\"\"")).yaml()
+}
+
+pub fn setup(settings: &str) -> Setup {
+    static BACKEND: LazyLock<Backend> = LazyLock::new(Backend::echo);
+    settings
+        .lines()
+        .fold(Setup::new().setting("state-dir: state"), Setup::setting)
+        .service("web", &[BACKEND.address()])
+}
+
+pub fn start(pairs: &[PemPair; 5], settings: &str) -> Gateway {
+    let set = format!(
+        "{API} ListenerSet\nmetadata: {{name: set}}\nspec: {{parentRef: {{name: edge}}, listeners: [{}]}}\n",
+        listener("listenerset.example", Some("listenerset"))
+    );
+    let routes = [
+        ingress("ingress.example", Some("ingress")),
+        edge(&[listener("listener.example", Some("listener"))]),
+        set + &route("ListenerSet", "set"),
+        ingress("file.example", None),
+        ingress("default.example", None),
+    ];
+    let setup = setup(settings).setting("default-ssl-certificate: default/default").manifest(routes.concat());
+    let files = SOURCES.iter().zip(pairs).map(|(source, pair)| source.file(pair));
+    files.fold(setup, |setup, (name, text)| setup.named(&name, &text)).start()
+}
+
+/// Calls `check` now and after each interruption, with words for the moment.
+pub fn through_interruptions(gateway: Gateway, check: impl Fn(&Gateway, &str)) -> Gateway {
+    check(&gateway, "while running");
+    gateway.restart();
+    check(&gateway, "after a restart");
+    gateway.crash();
+    check(&gateway, "after a crash");
+    let gateway = gateway.stop_and_start();
+    check(&gateway, "after a stop and start");
+    gateway
+}
+
+/// The leaf that a client with only this root accepts, or its error.
+pub fn verified(gateway: &Gateway, root_pem: &str, host: &str) -> Result<Vec<u8>, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(pem::certificates(root_pem.as_bytes()).unwrap());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+    let config = builder.with_root_certificates(roots).with_no_client_auth();
+    let wire = TcpStream::connect(gateway.https).and_then(|tcp| Wire::with_config(tcp, Some(host), config));
+    wire.map(|wire| wire.certificate().to_vec()).map_err(|error| error.to_string())
+}
+
+pub fn leaf_of(pair: &PemPair) -> Vec<u8> {
+    pem::certificates(pair.leaf_pem.as_bytes()).unwrap()[0].to_vec()
+}
