@@ -109,6 +109,7 @@ held! {
         PemPair { key_pem: pki.first.leaf(host).issue().key_pem, ..pki.first.leaf(host).issue() }
     };
     a_client_certificate_is_held: "", "ServerAuthUsageMissing", |pki, host| pki.first.leaf(host).only_for_clients().issue();
+    a_precertificate_is_held: "", "Precertificate", |pki, host| pki.first.leaf(host).precertificate().issue();
     a_staging_certificate_is_held: "", "StagingCertificate", |_pki, host| {
         Authority::new("(STAGING) root").intermediate("(STAGING) issuing").leaf(host).issue()
     };

@@ -89,7 +89,7 @@ fn plain(value: Value) -> String {
         map.into_iter().flat_map(|(_, list)| list.as_array().cloned().unwrap_or_default()).collect();
     for line in &mut lines {
         if line["secret"].is_null() {
-            for key in ["serial", "fingerprint", "not_before", "not_after"] {
+            for key in ["serial", "fingerprint", "not_before", "not_after", "expires"] {
                 line.as_object_mut().unwrap().remove(key);
             }
         }

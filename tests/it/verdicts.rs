@@ -209,7 +209,8 @@ fn denied_clients_are_those_that_a_trusted_proxy_reports() {
 
 #[test]
 fn changes_and_the_start_of_a_problem_survive_a_restart() {
-    let certificate = || secret("tls", &Authority::new("test").leaf(&["a.test.example"]).issue());
+    let authority = Authority::new("test");
+    let certificate = || secret("tls", &authority.leaf(&["a.test.example"]).issue());
     let gateway = Setup::new()
         .named("web.yaml", &service("web", &[refusing_address()]))
         .named("tls.yaml", &certificate())

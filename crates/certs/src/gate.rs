@@ -14,6 +14,7 @@ pub enum Flaw {
     NotYetValid,
     Revoked,
     NotForServers,
+    Precertificate,
     Staging,
     Temporary,
     IntermediateMissing,
@@ -23,6 +24,7 @@ pub enum Flaw {
     OtherRoot,
     SelfSigned,
     KeyTypeLost,
+    OnlyCommonName,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,11 +73,12 @@ pub fn choose(serving: &[&KeyPair], candidate: Candidate<'_>, is_strict: bool, n
 }
 
 impl Flaw {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::Expired,
         Self::NotYetValid,
         Self::Revoked,
         Self::NotForServers,
+        Self::Precertificate,
         Self::Staging,
         Self::Temporary,
         Self::IntermediateMissing,
@@ -83,12 +86,14 @@ impl Flaw {
         Self::OtherRoot,
         Self::SelfSigned,
         Self::KeyTypeLost,
+        Self::OnlyCommonName,
     ];
 
     /// What a certificate shows by itself, except for its dates.
     pub fn inherent(pair: &KeyPair) -> Option<Self> {
         match pair.lineage.origin {
             _ if pair.lacks_server_auth => Some(Self::NotForServers),
+            _ if pair.is_precertificate => Some(Self::Precertificate),
             Origin::Staging => Some(Self::Staging),
             Origin::Temporary => Some(Self::Temporary),
             // Public roots sign no leaves.
@@ -99,7 +104,8 @@ impl Flaw {
 
     /// A self-signed certificate is a placeholder, and no better than an untrusted one.
     fn matters_after(self, serving: &KeyPair) -> bool {
-        self == Self::NotForServers || serving.lineage.origin != Origin::SelfSigned
+        matches!(self, Self::NotForServers | Self::Precertificate)
+            || serving.lineage.origin != Origin::SelfSigned
     }
 
     /// What changes for clients that accept `before`.
@@ -113,6 +119,7 @@ impl Flaw {
                 Some(Self::UnknownIssuer)
             }
             Origin::Private if !after.meets(before) => Some(Self::OtherRoot),
+            _ if after.has_only_common_name && !before.has_only_common_name => Some(Self::OnlyCommonName),
             _ => (before.algorithm.family() != after.algorithm.family()).then_some(Self::KeyTypeLost),
         }
     }
@@ -124,12 +131,14 @@ impl Flaw {
             Self::NotYetValid => "CandidateNotYetValid",
             Self::Revoked => "CandidateRevoked",
             Self::NotForServers => "ServerAuthUsageMissing",
+            Self::Precertificate => "Precertificate",
             Self::Staging => "StagingCertificate",
             Self::Temporary => "TemporaryCertificate",
             Self::IntermediateMissing | Self::UnknownIssuer => "IntermediateMissing",
             Self::OtherRoot => "RootChanged",
             Self::SelfSigned => "SelfSignedCertificate",
             Self::KeyTypeLost => "KeyTypeLost",
+            Self::OnlyCommonName => "AlternativeNamesMissing",
         }
     }
 
@@ -140,6 +149,7 @@ impl Flaw {
             Self::NotYetValid => "is not valid yet",
             Self::Revoked => "is revoked",
             Self::NotForServers => "lacks serverAuth in its extended key usage",
+            Self::Precertificate => "is a precertificate from a transparency log, which no client accepts",
             Self::Staging => "is from a staging CA, which no client trusts",
             Self::Temporary => "is a temporary one of cert-manager",
             Self::IntermediateMissing => "lacks the intermediate certificate that issued it",
@@ -149,6 +159,7 @@ impl Flaw {
             Self::OtherRoot => "leads to another root than its predecessor, and that is not a public one",
             Self::SelfSigned => "is self-signed, unlike its predecessor",
             Self::KeyTypeLost => "has another key type than its predecessor",
+            Self::OnlyCommonName => "has no subject alternative name, which browsers require",
         }
     }
 }

@@ -77,6 +77,8 @@ pub struct KeyPair {
     pub lacks_client_auth: bool,
     /// The same for `serverAuth`, so clients reject it.
     pub lacks_server_auth: bool,
+    /// The leaf is the copy for certificate transparency logs, which clients reject.
+    pub is_precertificate: bool,
     /// Start of the fingerprint of the root, for a certificate of the local CA. Parsing leaves it `None`.
     pub local_root: Option<[u8; 4]>,
     /// SHA-256 of the leaf in DER.
@@ -159,6 +161,7 @@ impl KeyPair {
             must_staple: chain.must_staple,
             lacks_client_auth: chain.lacks_client_auth,
             lacks_server_auth: chain.lacks_server_auth,
+            is_precertificate: chain.is_precertificate,
             local_root: None,
             fingerprint: sha256(chain.certificates.iter().take(1).map(|leaf| leaf.as_ref())),
             digest: sha256(chain.certificates.iter().map(|c| c.as_ref()).chain([public])),

@@ -9,6 +9,7 @@ pub mod doubts;
 mod entries;
 pub(crate) mod gate;
 pub(crate) mod leftovers;
+mod predecessors;
 mod preview;
 #[cfg(test)]
 mod tests;
@@ -63,8 +64,9 @@ pub fn compile_host_certificates(
     if *host == HostPattern::Any {
         return Outcome::default();
     }
-    let mut outcome_after =
-        |previous| outcome_of(host, sets, entries, served, Resolver::new(gate, Some(host), previous));
+    let mut outcome_after = |previous| {
+        outcome_of(host, sets, entries, served, Resolver::new(gate, Some(host), previous).among(sets))
+    };
     let outcome = outcome_after(previous);
     let lost = previous.is_some_and(|previous| previous.iter().any(|before| !has_secret(&outcome, before)));
     // Compile again without the certificate that was replaced, so that diagnostics do not depend on it.

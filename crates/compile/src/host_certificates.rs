@@ -53,9 +53,10 @@ impl Compiled {
     ) {
         let (store, served) = (gate.store, &self.snapshot.certificates);
         let before = served.get(pattern).cloned();
-        let previous = before.as_ref().or(self.inherited_certificates.get(pattern));
+        let previous = before.as_ref().or(self.inherited_certificates.get(pattern)).cloned();
+        let previous = previous.or_else(|| gate.predecessors_of_host(pattern));
         let mut outcome_of = |sets: &[&Arc<RouteSet>]| {
-            certificates::compile_host_certificates(gate, pattern, (sets, entries), previous, served)
+            certificates::compile_host_certificates(gate, pattern, (sets, entries), previous.as_ref(), served)
         };
         let residents = Residents::of(store, classes, gate.settings, pattern);
         let providers = Providers::of(&residents);
@@ -77,6 +78,7 @@ impl Compiled {
             outcome.diagnostics.extend(unused);
         }
 
+        let subject = Subject::Certificates(pattern.clone());
         if !same(&before, &outcome.certificates) {
             self.replace_leaves(staples, before.as_deref(), outcome.certificates.as_deref());
             if let Some(address) = pattern.address() {
@@ -84,8 +86,9 @@ impl Compiled {
             }
             self.snapshot.certificates.set(pattern, outcome.certificates);
             self.recertified.push(pattern.clone());
+        } else if before.is_some_and(|it| self.has_changed_validity(&subject, &it, gate.now)) {
+            self.recertified.push(pattern.clone());
         }
-        let subject = Subject::Certificates(pattern.clone());
         self.report.set(subject.clone(), outcome.diagnostics);
         self.rechecks.set(subject, outcome.recheck_at);
     }
@@ -103,6 +106,8 @@ impl Compiled {
         if !Arc::ptr_eq(&before, &outcome.certificates) {
             self.replace_leaves(staples, Some(&before), Some(&outcome.certificates));
             self.recertified.push(HostPattern::Any);
+        } else if self.has_changed_validity(&Subject::DefaultCertificate, &before, gate.now) {
+            self.recertified.push(HostPattern::Any);
         }
         let mut lost = Vec::new();
         for old in previous.iter().filter(|it| it.certificate.secret.is_some()) {
@@ -118,6 +123,13 @@ impl Compiled {
         self.report.set(Subject::DefaultCertificate, outcome.diagnostics);
         self.rechecks.set(Subject::DefaultCertificate, outcome.recheck_at);
         lost
+    }
+
+    /// Whether one of the certificates of `subject` has expired or become valid since its last compile.
+    fn has_changed_validity(&self, subject: &Subject, certificates: &HostCertificates, now: i64) -> bool {
+        let Some(due) = self.rechecks.time_of(subject).filter(|due| *due <= now) else { return false };
+        let mut pairs = certificates.iter().map(|it| &it.certificate.pair);
+        pairs.any(|pair| pair.is_accepted_at(due - 1) != pair.is_accepted_at(now))
     }
 
     /// The heirs that would inherit one of the `changed` certificates.

@@ -27,10 +27,10 @@ pub fn issued_secret(host: &HostPattern) -> ObjectName {
 impl Compiled {
     /// The objects that have no certificate for `host`, except an issued one. Ingresses come first, and among them
     /// those of the owner.
-    pub fn certificate_requesters(&self, store: &Store, host: &HostPattern) -> Vec<Requester> {
-        let mut requesters = self.requesting_ingresses(store, host);
+    pub fn certificate_requesters(&self, store: &Store, host: &HostPattern, now: i64) -> Vec<Requester> {
+        let mut requesters = self.requesting_ingresses(store, host, now);
         let of_gateways = self.gateways.certificate_requesters(host);
-        if !of_gateways.is_empty() && !self.has_certificate(store, host, None) {
+        if !of_gateways.is_empty() && !self.has_certificate(store, host, None, now) {
             requesters.extend(of_gateways.into_iter().map(|(object, field)| Requester { object, field }));
         }
         requesters
@@ -42,14 +42,14 @@ impl Compiled {
     }
 
     /// Those that list `host` in a `tls` entry without `secretName`, unless its owner has a certificate for it.
-    fn requesting_ingresses(&self, store: &Store, host: &HostPattern) -> Vec<Requester> {
+    fn requesting_ingresses(&self, store: &Store, host: &HostPattern, now: i64) -> Vec<Requester> {
         let (snapshot, settings) = (&self.snapshot, &self.snapshot.settings);
         if snapshot.hosts.get(host).is_none_or(|rules| rules.passthrough.is_some()) {
             return Vec::new();
         }
         let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default;
         let residents = Residents::of(store, &Classes::new(store, settings), settings, host);
-        if self.has_certificate(store, host, residents.oldest.map(|set| &*set.name().namespace)) {
+        if self.has_certificate(store, host, residents.oldest.map(|set| &*set.name().namespace), now) {
             return Vec::new();
         }
         let sets =
@@ -57,9 +57,9 @@ impl Compiled {
         sets.map(|set| Requester { object: set.object(), field: "spec.tls".into() }).collect()
     }
 
-    /// Whether a certificate covers `host`, other than the one that was issued for it. The Secret of an Ingress counts
+    /// Whether a valid certificate covers `host`, other than the one that was issued for it. The Secret of an Ingress counts
     /// only in the namespace `owner`, or any tenant could displace an issued certificate with a wildcard.
-    pub fn has_certificate(&self, store: &Store, host: &HostPattern, owner: Option<&str>) -> bool {
+    pub fn has_certificate(&self, store: &Store, host: &HostPattern, owner: Option<&str>, now: i64) -> bool {
         let (certificates, own) = (&self.snapshot.certificates, issued_secret(host));
         let wildcard = host.wildcard().and_then(|wildcard| certificates.get(&wildcard));
         let served = [certificates.get(host), wildcard, Some(&certificates.default)].into_iter().flatten();
@@ -69,8 +69,10 @@ impl Compiled {
                 && !binding.is_leftover()
                 && binding.certificate.secret.as_ref().is_some_and(|secret| *secret != own)
                 && binding.certificate.pair.covers(host)
+                && binding.certificate.pair.is_accepted_at(now)
         };
+        let mut files = store.pem_pairs_of(host).filter(|secret| secret.metadata.name != own);
         served.flat_map(|served| served.iter()).any(covers)
-            || store.pem_pairs_of(host).any(|secret| secret.metadata.name != own)
+            || files.any(|file| file.key_pair().is_some_and(|pair| pair.is_accepted_at(now)))
     }
 }

@@ -95,7 +95,7 @@ pub use workloads::LAST_GOOD_STAYS;
 pub struct Compiled {
     pub snapshot: Snapshot,
     pub report: Report,
-    /// Hosts whose certificates changed since this list was last taken. `Any` is the default certificate.
+    /// Hosts whose certificates changed or expired since this list was last taken. `Any` is the default certificate.
     pub recertified: Vec<HostPattern>,
     /// Hosts for which the last compile may have changed the listeners and routes that request a certificate.
     pub hosts_of_listeners: Arc<[HostPattern]>,
@@ -228,7 +228,7 @@ pub fn compile(
 ) -> Compiled {
     let scope = Scope::new(store, changes, settings, previous, now);
     let classes = Classes::new(store, settings);
-    let gate = Gate::new(store, settings, previous.doubts.clone(), now);
+    let gate = Gate::new(store, settings, previous.doubts.clone(), now).after(&previous.snapshot);
     let mut staples = StapleChanges::new(previous, store, changes, &scope, now);
     let mut next = previous.clone();
     next.snapshot.revision += 1;

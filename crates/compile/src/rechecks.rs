@@ -25,9 +25,13 @@ impl Rechecks {
         self.in_order.iter().take_while(move |(time, _)| *time <= now).map(|(_, subject)| &**subject)
     }
 
+    pub fn time_of(&self, subject: &Subject) -> Option<i64> {
+        self.by_subject.get(subject).copied()
+    }
+
     /// `None` removes the time of `subject`.
     pub fn set(&mut self, subject: Subject, time: Option<i64>) {
-        if self.by_subject.get(&subject).copied() == time {
+        if self.time_of(&subject) == time {
             return;
         }
         let subject = Arc::new(subject);

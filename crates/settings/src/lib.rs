@@ -22,6 +22,7 @@ pub mod places;
 pub mod reload;
 mod replacements;
 pub mod schema;
+pub mod serial;
 mod serialized;
 pub mod server_url;
 mod snippet;

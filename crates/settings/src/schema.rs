@@ -21,6 +21,7 @@ use super::gateway_addresses::{GatewayAddresses, PortMapping};
 use super::log_line::LogLineFormat;
 use super::map_pattern::MapPattern;
 use super::places::{KeyPairLocation, TrustLocation};
+use super::serial::Serial;
 use super::server_url::ServerUrl;
 use super::snippet::SettingSnippet;
 use super::traces::{Ratio, SpanName};
@@ -144,7 +145,7 @@ settings! {
         Dynamic, None, "true";
     /// Serial numbers of certificates that are served although [the gate](certificates.md#the-gate) would hold or
     /// report them. For a Secret, the annotation `portcullis.dev/accept-certificate` does the same.
-    accept_certificates: Vec<String> = Vec::new(),
+    accept_certificates: Vec<Serial> = Vec::new(),
         Dynamic, None, "04a1f3c2";
     /// Downloads missing intermediate certificates from the issuer's URL in the certificate, under the address rules
     /// of OCSP.

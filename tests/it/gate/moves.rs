@@ -4,7 +4,9 @@ use portcullis::testing::certificates::PemPair;
 use portcullis::testing::eventually;
 use portcullis_base::clock::now;
 
-use super::sites::{API, Pki, edge, ingress, leaf_of, listener, setup, through_interruptions, verified};
+use super::sites::{
+    API, Pki, edge, ingress, leaf_of, listener, listener_set, setup, through_interruptions, verified,
+};
 use super::{DAY, has_keys};
 use crate::acme::scripted_ca::ScriptedCa;
 use crate::manifests::secret;
@@ -43,6 +45,83 @@ fn a_host_keeps_its_certificate_until_the_next_source_has_one() {
     gateway.write("later.yaml", &secret("later", &pki.first.leaf(&HOSTS).issue()));
     HOSTS.iter().for_each(|host| drop(eventually(host, || verified(&gateway, &pki.root.pem(), host))));
     eventually("no key is kept", || !has_keys(&gateway));
+}
+
+/// The ways to serve `a.shop.example`, with a Secret or from an issuer.
+fn places() -> [(&'static str, fn(Option<&str>) -> String); 5] {
+    const HOST: &str = "a.shop.example";
+    [
+        ("an Ingress", |secret| ingress(HOST, secret)),
+        ("another Ingress", |secret| ingress(HOST, secret).replace("a-shop-example", "other")),
+        ("a listener", |secret| edge(&[listener(HOST, secret)])),
+        ("another listener", |secret| edge(&[listener(HOST, secret).replace("a-shop-example", "other")])),
+        ("a ListenerSet", |secret| {
+            edge(&[listener("unrelated.example", Some("unrelated"))]) + &listener_set(&listener(HOST, secret))
+        }),
+    ]
+}
+
+#[test]
+fn a_host_keeps_its_certificate_on_the_way_to_another_object() {
+    let (pki, ca, host) = (Pki::new(), ScriptedCa::start(), "a.shop.example");
+    ca.state.lock().unwrap().errors = vec![("/new-order", 503, "serverInternal"); 1000];
+    let expired = pki.first.leaf(&[host]).valid(now() - 9 * DAY, now() - DAY).issue();
+    let gateway = setup(&ca.settings()).secret("expired", &expired).start();
+    for ((from, before), (to, after)) in places().into_iter().flat_map(|it| places().map(|to| (it, to))) {
+        for next in [Some("missing"), Some("expired"), None] {
+            let old = pki.first.leaf(&[host]).issue();
+            gateway
+                .until_applied(|| gateway.write("site.yaml", &(secret("old", &old) + &before(Some("old")))));
+            gateway.until_applied(|| gateway.write("site.yaml", &after(next)));
+            assert!(
+                verified(&gateway, &pki.root.pem(), host) == Ok(leaf_of(&old)),
+                "{from}, then {to} with {next:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_new_listener_keeps_the_certificate_of_a_wider_one_but_a_new_owner_gets_none() {
+    let (pki, host) = (Pki::new(), "a.shop.example");
+    let (old, wide) = (pki.first.leaf(&["*.shop.example"]).issue(), listener("*.shop.example", Some("old")));
+    let gateway =
+        setup("").secret("old", &old).named("site.yaml", &edge(std::slice::from_ref(&wide))).start();
+    let own = edge(&[wide, listener(host, Some("missing"))]);
+    gateway.until_applied(|| gateway.write("site.yaml", &own));
+    let gateway = through_interruptions(gateway, |gateway, when| {
+        assert!(verified(gateway, &pki.root.pem(), host) == Ok(leaf_of(&old)), "{when}");
+    });
+
+    for ((from, before), (to, after)) in places().into_iter().flat_map(|it| places().map(|to| (it, to))) {
+        gateway.until_applied(|| gateway.write("site.yaml", &before(Some("old"))));
+        assert_eq!(verified(&gateway, &pki.root.pem(), host).map(drop), Ok(()), "{from}");
+        let foreign = after(Some("old"))
+            .replace("namespace: default", "namespace: other")
+            .replace("metadata: {", "metadata: {namespace: other, ")
+            .replace("namespace: other, name: portcullis", "name: portcullis");
+        gateway.until_applied(|| gateway.write("site.yaml", &foreign));
+        assert!(verified(&gateway, &pki.root.pem(), host).is_err(), "{from}, then {to}");
+    }
+}
+
+#[test]
+fn an_issuer_takes_over_when_a_file_expires() {
+    let pki = Pki::new();
+    let file = |name, until| {
+        let pair = pki.first.leaf(&[name]).valid(now() - 9 * DAY, until).issue();
+        pair.certificates_pem() + &pair.key_pem
+    };
+    let gateway = setup("local-ca: true")
+        .manifest(routes(None) + &ingress("a.shop.example", None))
+        .named("ingress.pem", &file(HOSTS[0], now() - DAY))
+        .named("listener.pem", &file(HOSTS[1], now() + 3))
+        .named("all.pem", &file("*.shop.example", now() + 3))
+        .start();
+    for host in [HOSTS[0], HOSTS[1], "a.shop.example"] {
+        let root = || std::fs::read_to_string(gateway.path("state/local-ca/ca.crt"));
+        eventually(host, || verified(&gateway, &root().map_err(|error| error.to_string())?, host));
+    }
 }
 
 #[test]

@@ -75,6 +75,13 @@ pub fn edge(listeners: &[String]) -> String {
     )
 }
 
+/// For the Gateway of [`edge`], with a route.
+pub fn listener_set(listener: &str) -> String {
+    format!(
+        "{API} ListenerSet\nmetadata: {{name: set}}\nspec: {{parentRef: {{name: edge}}, listeners: [{listener}]}}\n"
+    ) + &route("ListenerSet", "set")
+}
+
 fn route(kind: &str, parent: &str) -> String {
     format!(
         "{API} HTTPRoute\nmetadata: {{name: {parent}}}\n\
@@ -107,14 +114,10 @@ pub fn setup(settings: &str) -> Setup {
 }
 
 pub fn start(pairs: &[PemPair; 5], settings: &str) -> Gateway {
-    let set = format!(
-        "{API} ListenerSet\nmetadata: {{name: set}}\nspec: {{parentRef: {{name: edge}}, listeners: [{}]}}\n",
-        listener("listenerset.example", Some("listenerset"))
-    );
     let routes = [
         ingress("ingress.example", Some("ingress")),
         edge(&[listener("listener.example", Some("listener"))]),
-        set + &route("ListenerSet", "set"),
+        listener_set(&listener("listenerset.example", Some("listenerset"))),
         ingress("file.example", None),
         ingress("default.example", None),
     ];

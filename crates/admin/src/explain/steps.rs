@@ -130,8 +130,12 @@ impl<'a> Steps<'a> {
                 self.add_problem(Stage::Tls, Some(Problem { message, ..problem }));
             }
             None => {
-                let text =
-                    format!("The certificate is valid until {}.", date(certificate.pair.accepted_until));
+                let pair = &certificate.pair;
+                let mut text = format!("The certificate is valid until {}.", date(pair.accepted_until));
+                if pair.lineage.is_bare() && pair.issuer_url.is_some() {
+                    text +=
+                        " The chain is only the leaf: unless clients trust its issuer itself, append that.";
+                }
                 self.add_about(
                     Stage::Tls,
                     text,

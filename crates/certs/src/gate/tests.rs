@@ -47,6 +47,8 @@ fn each_replacement_is_served_reported_or_held() {
         (whole(first.leaf(NAMES).valid(now - 99, now - 9)), Some(Flaw::Expired), HELD),
         (whole(first.leaf(NAMES).valid(now + 999, now + 9999)), Some(Flaw::NotYetValid), HELD),
         (whole(first.leaf(NAMES).only_for_clients()), Some(Flaw::NotForServers), HELD),
+        (whole(first.leaf(NAMES).precertificate()), Some(Flaw::Precertificate), HELD),
+        (whole(first.leaf(&[]).common_name(NAMES[0])), Some(Flaw::OnlyCommonName), IF_STRICT),
         (staging.pair(NAMES), Some(Flaw::Staging), HELD),
         (Authority::new("cert-manager.local").pair(NAMES), Some(Flaw::Temporary), HELD),
         (bare(first.leaf(NAMES)), Some(Flaw::IntermediateMissing), HELD),

@@ -13,6 +13,9 @@ use super::error::{KeyPairError, KeyPairWarning, Part};
 use super::name::NameId;
 use super::{Algorithm, Lineage, MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES, interned, pem};
 
+/// The extension that makes clients reject a precertificate (RFC 6962, section 3.1).
+const POISON: Oid<'_> = oid!(1.3.6.1.4.1.11129.2.4.3);
+
 /// The sorted chain and the fields of its leaf.
 pub(super) struct Chain {
     /// Never empty. Leaf first, each certificate followed by its issuers.
@@ -31,6 +34,7 @@ pub(super) struct Chain {
     pub must_staple: bool,
     pub lacks_client_auth: bool,
     pub lacks_server_auth: bool,
+    pub is_precertificate: bool,
 }
 
 impl Chain {
@@ -68,6 +72,7 @@ impl Chain {
             must_staple: must_staple(leaf),
             lacks_client_auth: usage.is_some_and(|usage| !usage.client_auth),
             lacks_server_auth: usage.is_some_and(|usage| !usage.server_auth && !usage.any),
+            is_precertificate: leaf.x509.extensions().iter().any(|it| it.oid == POISON),
             certificates: to_serve(&chain),
         })
     }

@@ -31,6 +31,8 @@ pub struct Lineage {
     pub algorithm: Algorithm,
     /// No certificate can be missing: the chain contains its root, or leads to a public one.
     pub is_complete: bool,
+    /// The leaf has no subject alternative names. Browsers and Go ignore its common name.
+    pub has_only_common_name: bool,
     /// For each certificate of the chain.
     issuers: Box<[Issuer]>,
 }
@@ -76,7 +78,9 @@ impl Lineage {
         let is_complete = is_anchored
             || origin == Origin::SelfSigned
             || issuers.iter().all(|issuer| issuer.presence != Presence::Absent);
-        Self { origin, algorithm, is_complete, issuers }
+        let has_only_common_name =
+            chain.first().is_some_and(|leaf| matches!(leaf.x509.subject_alternative_name(), Ok(None)));
+        Self { origin, algorithm, is_complete, has_only_common_name, issuers }
     }
 
     /// Whether the chain is only a leaf, which may need an intermediate.

@@ -35,9 +35,9 @@ pub enum ErrorKind {
     NotYetValid,
     /// The OCSP responder reports the certificate as revoked.
     Revoked,
-    /// A name of the predecessor is not covered.
+    /// A name of the predecessor is not covered, or only by the common name.
     NameMissing,
-    /// The extended key usage lacks `serverAuth`.
+    /// The extended key usage lacks `serverAuth`, or it is a precertificate.
     NotForServers,
     /// The chain lacks the issuer of its leaf.
     IntermediateMissing,
@@ -61,10 +61,11 @@ impl Error {
             Cause::Flaw(Flaw::Expired) => ErrorKind::Expired,
             Cause::Flaw(Flaw::NotYetValid) => ErrorKind::NotYetValid,
             Cause::Flaw(Flaw::Revoked) => ErrorKind::Revoked,
-            Cause::Flaw(Flaw::NotForServers) => ErrorKind::NotForServers,
+            Cause::Flaw(Flaw::NotForServers | Flaw::Precertificate) => ErrorKind::NotForServers,
             Cause::Flaw(Flaw::Staging | Flaw::Temporary) => ErrorKind::TestIssuer,
             Cause::Flaw(Flaw::IntermediateMissing | Flaw::UnknownIssuer) => ErrorKind::IntermediateMissing,
             Cause::Flaw(Flaw::OtherRoot | Flaw::SelfSigned) => ErrorKind::RootChanged,
+            Cause::Flaw(Flaw::OnlyCommonName) => ErrorKind::NameMissing,
             Cause::Flaw(Flaw::KeyTypeLost) => ErrorKind::KeyTypeChanged,
         }
     }

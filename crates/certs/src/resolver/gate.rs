@@ -13,7 +13,7 @@ use crate::keys::CaCertificate;
 /// | is from a staging CA, or a temporary one of cert-manager | refused | refused |
 /// | lacks an intermediate that the old chain has | completed | completed |
 /// | lacks another intermediate | refused for a public CA, else a warning | refused |
-/// | has another private root or key type, or is self-signed | a warning | refused |
+/// | has another private root or key type, is self-signed, or has only a common name | a warning | refused |
 ///
 /// Anything may replace a certificate that is no longer valid.
 #[derive(Clone, Copy, Debug, Default)]

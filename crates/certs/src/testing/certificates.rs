@@ -206,6 +206,14 @@ impl Leaf<'_> {
     }
 
     #[must_use]
+    pub fn precertificate(mut self) -> Self {
+        let mut poison = CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 11129, 2, 4, 3], vec![5, 0]);
+        poison.set_criticality(true);
+        self.params.custom_extensions.push(poison);
+        self
+    }
+
+    #[must_use]
     pub fn only_for_clients(mut self) -> Self {
         self.params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self

@@ -85,6 +85,8 @@ pub(super) struct Resolver<'a> {
     /// `None` if the names of the certificates do not matter.
     host: Option<&'a HostPattern>,
     pub previous: Option<&'a Arc<HostCertificates>>,
+    /// Those that may provide certificates for the host.
+    sets: &'a [&'a Arc<RouteSet>],
     /// How many seconds the certificate of a deleted Secret stays in use; `None` is unlimited.
     grace: Option<i64>,
     awaited: Vec<Awaited>,
@@ -103,11 +105,16 @@ impl<'a> Resolver<'a> {
             gate,
             host,
             previous,
+            sets: &[],
             grace: host.map(|_| gate.grace()),
             awaited,
             diagnostics,
             recheck_at: None,
         }
+    }
+
+    pub fn among(self, sets: &'a [&'a Arc<RouteSet>]) -> Self {
+        Self { sets, ..self }
     }
 
     /// Whether a claim without this host applies to it: the certificate covers the host, or was used for it before. If
@@ -385,16 +392,22 @@ impl<'a> Resolver<'a> {
         self.gate.now < end
     }
 
-    /// Fallback certificates: the previous one of the same Secret, otherwise those of Secrets that the claimant
-    /// referred to before.
+    /// Fallback certificates: the previous one of the same Secret, otherwise those that the claimant, or an Ingress
+    /// of its namespace that has left the host, referred to before.
     fn last_good(&self, claim: &Claim<'_>) -> Vec<Binding> {
         let mut good: Vec<_> = claim.secret.iter().flat_map(|secret| self.served(secret)).collect();
         if good.is_empty() {
             let dropped = |b: &&Binding| {
                 let Some(secret) = &b.certificate.secret else { return false };
-                // Naming a Secret ends the request for an issued certificate.
-                b.ingress.as_ref() == claim.ingress() && claim.has_dropped(secret)
-                    || claim.ingress().is_some() && b.ingress.is_none() && is_issued(secret)
+                match (&b.ingress, claim.ingress()) {
+                    (before, now) if before.as_ref() == now => claim.has_dropped(secret),
+                    (Some(before), Some(now)) => {
+                        before.namespace == now.namespace && self.sets.iter().all(|set| set.name() != before)
+                    }
+                    // Naming a Secret ends the request for an issued certificate.
+                    (None, Some(_)) => is_issued(secret),
+                    (_, None) => false,
+                }
             };
             good = self.bindings().filter(dropped).collect();
         }

@@ -10,6 +10,8 @@ use portcullis_certs::gate::{self, Candidate, Choice, Flaw};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, CertificateMap, HostCertificates};
 use portcullis_settings::Settings;
+use portcullis_settings::serial::Serial;
+use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 use portcullis_store::objects::{ACCEPT_CERTIFICATE, SecretOrigin};
 
@@ -25,6 +27,7 @@ pub struct Gate<'a> {
     pub settings: &'a Settings,
     /// In Unix seconds.
     pub now: i64,
+    pub(super) previous: Option<&'a Snapshot>,
     doubts: Doubts,
     raised: RefCell<Vec<Doubt>>,
     routed: OnceCell<BTreeSet<HostPattern>>,
@@ -33,7 +36,20 @@ pub struct Gate<'a> {
 impl<'a> Gate<'a> {
     /// `doubts` are those of the previous compile.
     pub fn new(store: &'a Store, settings: &'a Settings, doubts: Doubts, now: i64) -> Self {
-        Self { store, settings, now, doubts, raised: RefCell::default(), routed: OnceCell::new() }
+        Self {
+            store,
+            settings,
+            now,
+            previous: None,
+            doubts,
+            raised: RefCell::default(),
+            routed: OnceCell::new(),
+        }
+    }
+
+    /// With the result of the previous compile, whose certificates follow their hosts to new objects.
+    pub(crate) fn after(self, previous: &'a Snapshot) -> Self {
+        Self { previous: Some(previous), ..self }
     }
 
     /// Whether clients accept the certificate, as far as the gateway knows. Only such a one holds back another.
@@ -77,10 +93,9 @@ impl<'a> Gate<'a> {
     pub(crate) fn accepts(&self, secret: &ObjectName, pair: &KeyPair) -> bool {
         let annotation =
             self.store.secret(secret).and_then(|it| it.metadata.annotations.get(ACCEPT_CERTIFICATE));
-        let digits =
-            |serial: &str| serial.trim().replace(':', "").trim_start_matches('0').to_ascii_lowercase();
-        let mut serials = annotation.into_iter().chain(&self.settings.accept_certificates);
-        serials.any(|serial| !serial.is_empty() && digits(serial) == digits(&pair.serial))
+        let annotation = annotation.and_then(|text| Serial::parse(text));
+        let mut serials = annotation.iter().chain(&self.settings.accept_certificates);
+        serials.any(|serial| Serial::parse(&pair.serial).as_ref() == Some(serial))
     }
 
     pub(crate) fn accepts_current(&self, secret: &ObjectName) -> bool {

@@ -24,6 +24,8 @@ const MAX_BUNDLES: usize = 16;
 pub(super) struct Certificates {
     /// One certificate in each entry.
     pub served: Vec<Arc<HostCertificates>>,
+    /// They are files and issued certificates, because the listener refers to no Secret.
+    pub are_files: bool,
     pub resolved: ConditionResult,
     /// Those that no condition has.
     pub diagnostics: Vec<Diagnostic>,
@@ -33,8 +35,8 @@ pub(super) struct Certificates {
 
 impl PartialEq for Certificates {
     fn eq(&self, other: &Self) -> bool {
-        (&self.resolved, &self.diagnostics, self.recheck_at)
-            == (&other.resolved, &other.diagnostics, other.recheck_at)
+        (self.are_files, &self.resolved, &self.diagnostics, self.recheck_at)
+            == (other.are_files, &other.resolved, &other.diagnostics, other.recheck_at)
             && self.served.iter().map(Arc::as_ptr).eq(other.served.iter().map(Arc::as_ptr))
     }
 }
@@ -45,8 +47,13 @@ pub(super) fn secret_of(served: &HostCertificates) -> Option<&ObjectName> {
 }
 
 impl Certificates {
-    pub const NONE: Self =
-        Self { served: Vec::new(), resolved: Ok(()), diagnostics: Vec::new(), recheck_at: None };
+    pub const NONE: Self = Self {
+        served: Vec::new(),
+        are_files: false,
+        resolved: Ok(()),
+        diagnostics: Vec::new(),
+        recheck_at: None,
+    };
 
     /// The certificate that a Gateway presents to backends. If its Secret is invalid, the one of `previous` stays.
     pub fn for_backends<'a>(

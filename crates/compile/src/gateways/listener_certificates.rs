@@ -12,6 +12,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Hold, HostCertificates};
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::SiteKey;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::objects::reference_grant::Referent;
 
@@ -60,9 +61,16 @@ impl<'a> ListenerCertificates<'a> {
         Self { gate, snapshot, previous: previous.collect(), inherited, by_secret }
     }
 
-    pub fn of(&self, id: &ListenerId, spec: &ListenerSpec) -> Certificates {
+    pub fn of(&self, id: &ListenerId, spec: &ListenerSpec, sites: &[SiteKey]) -> Certificates {
         let store = self.gate.store;
-        let mut before = self.served_by(id);
+        let previous = self.previous.get(&*id.name);
+        let inherited = (!self.inherited.is_empty()).then(|| self.inherited.get(&id.to_string())).flatten();
+        let own = previous.map(|it| &it.served).or(inherited);
+        let predecessors = own
+            .is_none()
+            .then(|| self.gate.predecessors_of_listener(sites, &spec.host, spec.uses_default_certificate()));
+        let was_referenced = previous.map_or(inherited.is_none(), |it| !it.are_files);
+        let mut before: Vec<_> = own.or(predecessors.as_ref()).into_iter().flatten().collect();
         // Deleting a ReferenceGrant takes effect immediately.
         before.retain(|it| {
             let is_permitted =
@@ -72,11 +80,12 @@ impl<'a> ListenerCertificates<'a> {
             })
         });
         let mut result = if spec.uses_default_certificate() {
-            self.files(&spec.host, &mut before)
+            self.files(&spec.host, &mut before, was_referenced)
         } else {
             self.references(id, spec.certificates(), &mut before)
         };
         self.keep_leftovers(id, spec, &before, &mut result);
+        result.diagnostics.extend(report_other_name(id, &spec.host, &result.served));
         result.served.sort_by_key(|it| !it.first().certificate.pair.is_accepted_at(self.gate.now));
         let is_settled = |it: &Arc<HostCertificates>| it.first().hold.is_none() && it.awaited().is_empty();
         if matches!(&*result.served, [only] if is_settled(only)) {
@@ -85,21 +94,8 @@ impl<'a> ListenerCertificates<'a> {
         result
     }
 
-    fn served_by(&self, id: &ListenerId) -> Vec<&'a Arc<HostCertificates>> {
-        let inherited = (!self.inherited.is_empty()).then(|| self.inherited.get(&id.to_string())).flatten();
-        self.previous.get(&*id.name).map(|it| &it.served).or(inherited).into_iter().flatten().collect()
-    }
-
     fn is_file(&self, name: &ObjectName) -> bool {
         self.gate.store.secret(name).is_some_and(|secret| secret.is_file())
-    }
-
-    fn last_of(
-        &self,
-        secret: &ObjectName,
-        before: &[&'a Arc<HostCertificates>],
-    ) -> Option<&'a Arc<HostCertificates>> {
-        before.iter().find(|it| secret_of(it) == Some(secret)).or_else(|| self.by_secret.get(secret)).copied()
     }
 
     /// Removes the certificates from `before` that are withdrawn.
@@ -107,7 +103,7 @@ impl<'a> ListenerCertificates<'a> {
         &self,
         id: &ListenerId,
         secrets: &[Referent],
-        before: &mut Vec<&'a Arc<HostCertificates>>,
+        before: &mut Vec<&Arc<HostCertificates>>,
     ) -> Certificates {
         let mut result = Certificates::NONE;
         if secrets.is_empty() {
@@ -150,13 +146,20 @@ impl<'a> ListenerCertificates<'a> {
 
     /// The files and issued certificates that have exactly the name `host`. In the map of the snapshot, the Secret of an
     /// Ingress for the same host would hide them. Leaves those in `before` that wait for an issuer.
-    fn files(&self, host: &HostPattern, before: &mut Vec<&'a Arc<HostCertificates>>) -> Certificates {
-        let mut result = Certificates::NONE;
+    fn files(
+        &self,
+        host: &HostPattern,
+        before: &mut Vec<&Arc<HostCertificates>>,
+        was_referenced: bool,
+    ) -> Certificates {
+        let mut result = Certificates { are_files: true, ..Certificates::NONE };
         let of_secret = |it: &&Arc<HostCertificates>| {
             secret_of(it).is_some_and(|name| !is_issued(name) && !self.is_file(name))
         };
         for secret in self.gate.store.pem_pairs_of(host).map(|secret| &secret.metadata.name) {
-            let last = self.last_of(secret, before).or_else(|| before.iter().copied().find(of_secret));
+            let own =
+                before.iter().find(|it| secret_of(it) == Some(secret)).or_else(|| self.by_secret.get(secret));
+            let last = own.copied().or_else(|| before.iter().copied().find(of_secret));
             let outcome = compile_reference(self.gate, secret, last);
             result.served.extend(outcome.certificates);
             result.diagnostics.extend(outcome.diagnostics);
@@ -170,11 +173,8 @@ impl<'a> ListenerCertificates<'a> {
             result.recheck_at = (!result.served.is_empty()).then_some(self.gate.now + 1);
         }
         // A deleted file looks like a deleted Secret.
-        let exists = |it: &Arc<HostCertificates>| {
-            secret_of(it).is_some_and(|name| self.gate.store.secret(name).is_some())
-        };
-        let was_referenced = |it: &Arc<HostCertificates>| exists(it) || it.first().hold == Some(Hold::Moving);
-        before.retain(|it| self.gate.settings.issues_certificates() && of_secret(it) && was_referenced(it));
+        let is_moving = |it: &Arc<HostCertificates>| was_referenced || it.first().hold == Some(Hold::Moving);
+        before.retain(|it| self.gate.settings.issues_certificates() && of_secret(it) && is_moving(it));
         result
     }
 
@@ -272,6 +272,23 @@ impl<'a> ListenerCertificates<'a> {
         let mut routed = hostnames.flat_map(|it| lost.iter().filter_map(move |name| intersection(it, name)));
         routed.find(|name| pair.covers(name) && !is_covered(name) && !has_listener(name)).cloned()
     }
+}
+
+/// The API allows it, so it is no condition.
+fn report_other_name(
+    id: &ListenerId,
+    host: &HostPattern,
+    served: &[Arc<HostCertificates>],
+) -> Option<Diagnostic> {
+    let is_covered = served.iter().any(|it| it.first().certificate.pair.covers(host));
+    let secret = secret_of(served.first().filter(|_| matches!(host, HostPattern::Exact(_)) && !is_covered)?)?;
+    let message = format!(
+        "the certificate of Secret {secret} does not cover {host}, the hostname of listener {}: correct the hostname, or \
+         get a certificate for it",
+        id.name
+    );
+    let object = ObjectRef::new(id.parent.0, &id.parent.1);
+    Some(Diagnostic::new(Severity::Warning, object, "spec.listeners", "HostMismatch", message))
 }
 
 fn sentence(message: &str) -> String {

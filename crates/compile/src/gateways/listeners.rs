@@ -87,7 +87,7 @@ impl CheckedListener {
 
     pub fn check_certificates(&mut self, certificates: &ListenerCertificates<'_>) {
         if self.terminates_tls() {
-            self.certificates = certificates.of(&self.id, &self.spec);
+            self.certificates = certificates.of(&self.id, &self.spec, &self.sites);
         }
     }
 

@@ -241,7 +241,7 @@ impl Issuers {
 
     /// Of several objects, one that may use DNS-01 takes precedence.
     fn origin_of(&self, host: &HostPattern, compiled: &Compiled, store: &Store) -> Option<Origin> {
-        let (requesters, acme) = (compiled.certificate_requesters(store, host), self.acme.as_ref());
+        let (requesters, acme) = (compiled.certificate_requesters(store, host, now()), self.acme.as_ref());
         let permitted = requesters.iter().find(|it| acme.is_some_and(|acme| acme.permits_dns(host, it)));
         if let Some(requester) = permitted.or(requesters.first()) {
             return Some(Origin::Object(requester.clone()));
@@ -252,7 +252,7 @@ impl Issuers {
             None if acme.customers.contains(name) => Origin::Customer,
             _ => return None,
         };
-        (!compiled.has_certificate(store, host, None)).then_some(origin)
+        (!compiled.has_certificate(store, host, None, now())).then_some(origin)
     }
 
     fn add(&mut self, host: HostPattern, origin: Origin) {

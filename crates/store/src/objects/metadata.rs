@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use portcullis_base::names::shared_name;
+use portcullis_settings::serial::Serial;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -58,9 +59,25 @@ impl Metadata {
 
 /// The only annotation of a Secret that is read.
 fn acceptance(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<String, String> {
-    let serial =
-        metadata.get("annotations").and_then(|all| Some(all.get(ACCEPT)?.text(diagnostics)?.to_owned()));
-    serial.map(|serial| (ACCEPT.to_owned(), serial)).into_iter().collect()
+    let mut read = BTreeMap::new();
+    let Some(all) = metadata.get("annotations") else { return read };
+    for (key, field) in all.entries(&mut Diagnostics::new()) {
+        if key != ACCEPT {
+            if nearest(key, [ACCEPT]).is_some() {
+                diagnostics.warning(
+                    &field,
+                    "UnknownAnnotation",
+                    format!("unknown annotation: did you mean {ACCEPT}?"),
+                );
+            }
+        } else if let Some(serial) = field.text(diagnostics) {
+            if Serial::parse(serial).is_none() {
+                diagnostics.warning(&field, "InvalidValue", format!("expected {}", Serial::EXPECTED));
+            }
+            read.insert(key.to_owned(), serial.to_owned());
+        }
+    }
+    read
 }
 
 fn decode_name(

@@ -95,7 +95,8 @@ impl Checks<'_> {
             let certificates = self.configuration.snapshot.certificates_of(listener, &name);
             let certificates = certificates
                 .map(|it| if listener.uses_default_certificate { or_valid(it, true) } else { it });
-            let tls = worst(certificates.map(|it| judge(Some(it)))).unwrap_or_else(|| judge(None));
+            let tls = worst_of_listener(certificates.map(|it| judge(Some(it))).collect())
+                .unwrap_or_else(|| judge(None));
             let not_issued =
                 listener.uses_default_certificate.then(|| self.not_issued(host, Some(listener), tls.state));
             Tls { problem: not_issued.flatten().or(tls.problem), ..tls }
@@ -130,6 +131,7 @@ impl Checks<'_> {
         let state = certificate.map_or(TlsState::Missing, |it| TlsState::of(it, host, snapshot, self.now));
         let problem = certificate.and_then(|certificate| self.of_certificate(state, certificate));
         let problem = problem.or_else(|| self.of_reference(state, host, listener));
+        let problem = problem.or_else(|| self.of_file(certificate?));
         let problem = problem.or_else(|| self.of_renewal(certificate?));
         let problem = problem.or_else(|| self.of_doubt(certificate?));
         let valid_until = certificate.map_or(i64::MAX, |it| it.pair.accepted_until);
@@ -185,6 +187,23 @@ impl Checks<'_> {
             message: format!("{subject} in Secret {secret} {fault}."),
             repair: self.repairs.certificate(secret),
             since,
+        })
+    }
+
+    /// The certificate is from the last good version of its file.
+    fn of_file(&self, certificate: &Certificate) -> Option<Problem> {
+        let secret = certificate.secret.as_ref()?;
+        let object = ObjectRef::new(Kind::Secret, secret);
+        let of_leaf = self.configuration.report.about(&Subject::Staple(certificate.pair.fingerprint));
+        let found = self.configuration.about(&object).find(|it| is_error(it) && !of_leaf.contains(it))?;
+        Some(Problem {
+            state: State::Degraded,
+            reason: found.reason,
+            symptom: "Fallback certificate",
+            object: Some(object),
+            message: sentence(&found.message),
+            repair: self.repairs.certificate(secret),
+            since: self.now,
         })
     }
 
@@ -306,4 +325,16 @@ fn worst(all: impl Iterator<Item = Tls>) -> Option<Tls> {
         let valid_until = first.valid_until.min(second.valid_until);
         Tls { valid_until, ..std::cmp::min_by_key(first, second, state) }
     })
+}
+
+/// A listener presents an expired certificate only to clients that support no valid one.
+fn worst_of_listener(mut all: Vec<Tls>) -> Option<Tls> {
+    if all.iter().any(|tls| tls.state == TlsState::Valid) {
+        let out_of_date =
+            all.iter_mut().filter(|it| matches!(it.state, TlsState::Expired | TlsState::NotYetValid));
+        out_of_date
+            .filter_map(|tls| tls.problem.as_mut())
+            .for_each(|problem| problem.state = State::Degraded);
+    }
+    worst(all.into_iter())
 }

@@ -206,6 +206,8 @@ topics! {
             "Let the backend check `ssl-client-verify`.";
     }
     "Certificates and keys" {
+        AlternativeNamesMissing: "A new certificate has its name only in the subject, where browsers ignore it.",
+            "Get one with subject alternative names, or [accept it](certificates.md#the-gate).";
         AriFailed: "The renewal information of a certificate cannot be fetched.", "Check the connection to its CA.";
         AwaitingCertificate: "A host that now names no Secret keeps its certificate until one is issued.",
             "Nothing, unless the order fails.";
@@ -241,6 +243,7 @@ topics! {
         CrlExpiring: "A CRL for clients, backends or the mesh expires soon.", "Store a newer one.";
         KeyTypeLost: "A new certificate has another key type than the previous one.",
             "Add a certificate of the old type if clients need it, or [accept it](certificates.md#the-gate).";
+        Precertificate: "A certificate is the copy for transparency logs.", "Get the final certificate from its CA.";
         RootChanged: "A new certificate leads to another root that is not public.",
             "Restore the previous CA, or [accept it](certificates.md#the-gate).";
         SelfSignedCertificate: "A self-signed certificate follows an issued one.",

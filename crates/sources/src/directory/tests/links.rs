@@ -93,3 +93,25 @@ fn a_root_that_is_also_linked_from_another_is_read_once() {
     let files: Vec<_> = batch.origins.iter().map(|(_, file)| file.as_deref().cloned()).collect();
     assert_eq!(files, [Some(at("two/a.yaml"))]);
 }
+
+#[tokio::test]
+async fn the_leaf_of_certbot_stands_in_only_while_its_full_chain_is_absent() {
+    let write = |folder: &Path, names: &[&str], serial| {
+        let pem = pem(serial);
+        for name in names {
+            let text = if *name == "privkey" { &pem.key } else { &pem.certificate };
+            rename_into(&folder.join(format!("shop/{name}.pem")), text);
+        }
+    };
+    let serial = |fixture: &Fixture| {
+        Some(fixture.store.secret(&ObjectName::new("pem", "shop"))?.key_pair()?.serial.to_string())
+    };
+    let mut fixture = Fixture::start(|folder| {
+        fs::create_dir(folder.join("shop")).unwrap();
+        write(folder, &["cert", "privkey"], 1);
+    })
+    .await;
+    assert_eq!(serial(&fixture).as_deref(), Some("01"));
+    write(&fixture.path(""), &["fullchain", "privkey", "cert"], 2);
+    fixture.until("the renewal", |it| serial(it).as_deref() == Some("02") && it.reasons().is_empty()).await;
+}

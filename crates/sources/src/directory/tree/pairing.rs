@@ -74,10 +74,11 @@ impl Tree {
             {
                 Ok(Read::NoSecret(None))
             }
-            (FileContents::Certificates { .. }, None) if expects_pair => failed(FileProblem::KeyMissing),
+            // Even if it had the key for the moment in which `fullchain.pem` was replaced.
             (FileContents::Certificates { .. }, None) if is_part_of_full_chain(file) => {
                 Ok(Read::NoSecret(None))
             }
+            (FileContents::Certificates { .. }, None) if expects_pair => failed(FileProblem::KeyMissing),
             (FileContents::Certificates { .. }, None) => Ok(unused(&FileProblem::KeyMissing.to_string())),
             (FileContents::Pkcs12, _) => Ok(Read::Contents([bytes.clone(), bytes])),
             // Decoding reports why the key is invalid, and in which line.
@@ -95,9 +96,10 @@ fn unused(reason: &str) -> Read {
     Read::NoSecret(Some(Diagnostic { severity: Severity::Info, ..file_error("UnusedFile", message) }))
 }
 
-/// certbot writes the leaf a second time.
+/// certbot writes the leaf a second time. It replaces its links one by one, so either of the others can be absent.
 fn is_part_of_full_chain(file: &Path) -> bool {
-    file.ends_with("cert.pem") && file.with_file_name("fullchain.pem").exists()
+    file.ends_with("cert.pem")
+        && ["fullchain.pem", "privkey.pem"].iter().any(|it| file.with_file_name(it).exists())
 }
 
 fn has_key_block(bytes: &[u8]) -> bool {

@@ -1,0 +1,48 @@
+//! Serial numbers of certificates, as operators copy them from messages and from `openssl`.
+
+use serde_json::Value as Json;
+
+use crate::field::Unit;
+use crate::value::Scalar;
+
+/// In lower-case hex, without leading zeros.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Serial(Box<str>);
+
+impl Serial {
+    pub const EXPECTED: &str = "a serial number in hexadecimal, such as 04a1f3c2 or 04:A1:F3:C2";
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let digits = text.trim().replace(':', "").to_ascii_lowercase();
+        let start = digits.find(|digit| digit != '0').or(digits.len().checked_sub(1))?;
+        digits.bytes().all(|digit| digit.is_ascii_hexdigit()).then(|| Self(digits[start..].into()))
+    }
+}
+
+impl Scalar for Serial {
+    fn read(text: &str, _: Unit) -> Option<Self> {
+        Self::parse(text)
+    }
+
+    fn write(&self, _: Unit) -> Json {
+        Json::from(&*self.0)
+    }
+
+    fn expected(_: Unit) -> String {
+        Self::EXPECTED.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spellings_of_one_number_are_equal() {
+        for (text, digits) in
+            [(" 00:AB:01", Some("ab01")), ("00", Some("0")), ("", None), ("zz", None), ("0é", None)]
+        {
+            assert_eq!(Serial::parse(text), digits.map(|it| Serial(it.into())), "{text}");
+        }
+    }
+}
