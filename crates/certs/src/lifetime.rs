@@ -59,6 +59,11 @@ impl Dated {
         certificates.filter_map(|der| Self::of_certificate(&der)).chain(lists.filter_map(of_list)).collect()
     }
 
+    /// The first second in which it is rejected. `nextUpdate` of a list is exclusive.
+    pub fn expiry_time(&self) -> i64 {
+        self.not_after.saturating_add(self.subject.is_some().into())
+    }
+
     /// Start of the warning period. CAs renew their lists later than clients renew certificates.
     pub fn warning_time(&self) -> i64 {
         let period = warning_period(self.not_before, self.not_after);

@@ -93,7 +93,7 @@ impl Compiled {
             let is_used = self.expiry_users.counts.contains_key(&source);
             let items =
                 is_used.then(|| self.read(store, &source)).flatten().map(relevant).unwrap_or_default();
-            let changes = items.iter().flat_map(|it| [it.warning_time(), it.not_after.saturating_add(1)]);
+            let changes = items.iter().flat_map(|it| [it.warning_time(), it.expiry_time()]);
             let subject = Subject::Expiry(source.clone());
             self.rechecks.set(subject.clone(), changes.filter(|at| *at > now).min());
             self.report
@@ -191,7 +191,7 @@ fn relevant(mut all: Vec<Dated>) -> Vec<Dated> {
 }
 
 fn diagnose(Source { role, object }: &Source, item: &Dated, all: &[Dated], now: i64) -> Option<Diagnostic> {
-    let is_expired = now > item.not_after;
+    let is_expired = now >= item.expiry_time();
     // The trust of the mesh and the hosts with `auth-tls-secret` report these, with their consequences.
     let is_reported = match role {
         Role::MeshIdentity => true,

@@ -195,7 +195,9 @@ impl Checks<'_> {
         let secret = certificate.secret.as_ref()?;
         let object = ObjectRef::new(Kind::Secret, secret);
         let of_leaf = self.configuration.report.about(&Subject::Staple(certificate.pair.fingerprint));
-        let found = self.configuration.about(&object).find(|it| is_error(it) && !of_leaf.contains(it))?;
+        let is_of_file =
+            |it: &&Diagnostic| is_error(it) && of_leaf.iter().all(|other| other.reason != it.reason);
+        let found = self.configuration.about(&object).find(is_of_file)?;
         Some(Problem {
             state: State::Degraded,
             reason: found.reason,
