@@ -47,8 +47,10 @@ fn a_host_keeps_its_certificate_until_the_next_source_has_one() {
     eventually("no key is kept", || !has_keys(&gateway));
 }
 
-/// The ways to serve `a.shop.example`, with a Secret or from an issuer.
-fn places() -> [(&'static str, fn(Option<&str>) -> String); 5] {
+/// The manifests for `a.shop.example`, with a Secret or from an issuer.
+type Place = fn(Option<&str>) -> String;
+
+fn places() -> [(&'static str, Place); 5] {
     const HOST: &str = "a.shop.example";
     [
         ("an Ingress", |secret| ingress(HOST, secret)),

@@ -71,7 +71,16 @@ fn each_alert_fires_on_its_fault_and_not_in_health() {
 fn demo(folder: &Path) -> (Process, SocketAddr) {
     let ([admin], output) = (ports::free_addresses(), folder.join("demo.log"));
     let mut command = portcullis();
-    command.args(["demo", "--duration", "300", "--admin-port", &admin.port().to_string()]);
+    // Each of its first rotations is followed by a bad renewal, which is a problem.
+    command.args([
+        "demo",
+        "--duration",
+        "300",
+        "--rotate-every",
+        "600",
+        "--admin-port",
+        &admin.port().to_string(),
+    ]);
     let demo = Process::spawn(command.stdin(Stdio::null()).stdout(File::create(&output).unwrap()))
         .stopped_by(Signal::TERM);
     eventually("the demo", || fs::read_to_string(&output).unwrap().contains("Replacing"));
