@@ -14,7 +14,7 @@ pub use portcullis_snapshot::fuzz::path;
 pub use portcullis_sources::fuzz::{dns_response, manifests, renewal_info};
 pub use portcullis_store::fuzz::{annotation, plain_yaml};
 pub use portcullis_telemetry::fuzz::{otlp_reply, traceparent};
-pub use portcullis_tls::fuzz::{client_hello, spiffe_id};
+pub use portcullis_tls::fuzz::{certificate_path, client_hello, spiffe_id};
 pub use portcullis_tokens::fuzz::{claim_rules, token};
 
 #[cfg(test)]

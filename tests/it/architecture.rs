@@ -161,10 +161,10 @@ fn compile_does_not_import_ingresses() {
 }
 
 #[test]
-fn only_net_may_be_unsafe() {
+fn only_net_and_pss_signatures_may_be_unsafe() {
     let rule = |workspace: &Workspace| {
         let mut found = workspace.modules_where("", |code| code.contains("unsafe_code"));
-        found.retain(|module| !is_within(module, "net"));
+        found.retain(|module| !is_within(module, "net") && module != "tls::path::pss");
         let unlinted = workspace.manifests.iter().filter(|(_, it)| !it.contains("[lints]\nworkspace = true"));
         found.extend(unlinted.map(|(name, _)| format!("{name} lacks the lints of the workspace")));
         found

@@ -1,6 +1,7 @@
 //! Client certificates (`auth-tls-*`): verification, headers for backends, and changes of the CA.
 
 mod authorities;
+mod downloads;
 mod hostile;
 pub mod setup;
 

@@ -77,6 +77,7 @@ mod nginx_class;
 mod oauth2_proxy;
 mod ocsp;
 mod oidc;
+mod old_peers;
 mod overload;
 mod passthrough;
 mod passwords;

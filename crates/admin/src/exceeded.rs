@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
+use portcullis_base::backend_tls_fault::TlsFault;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_telemetry::reasons::Cause;
 
@@ -36,7 +37,25 @@ pub fn diagnostics(errors: &RecentErrors, now: i64) -> Vec<Diagnostic> {
 
 /// Reason and repair of the row.
 fn advice(status: StatusCode, cause: Cause) -> Option<(&'static str, &'static str)> {
+    if let Cause::BackendTls(fault) = cause {
+        return Some((
+            if fault == TlsFault::NotTls { "BackendProtocol" } else { "BackendTlsFailed" },
+            fault.repair(),
+        ));
+    }
     match (status, cause.name()) {
+        (_, "upstream_cert_expired") => Some(("BackendTlsFailed", "Renew it, or its CA in ca.crt.")),
+        (_, "upstream_cert_invalid") => {
+            Some(("BackendTlsFailed", "The log names the certificate and the cause."))
+        }
+        (_, "upstream_cert_unknown_ca") => Some((
+            "BackendTlsFailed",
+            "Add its CA to ca.crt, or let the backend send its intermediate certificates.",
+        )),
+        (_, "upstream_cert_wrong_name") => Some((
+            "BackendTlsFailed",
+            "Set proxy-ssl-name, or the hostname of the BackendTLSPolicy, to one that it has.",
+        )),
         (_, "body_too_large") => Some(("BodyTooLarge", "Raise that annotation or setting, or set it to 0.")),
         (_, "auth_filter_body_too_large") => Some(("BodyTooLarge", "Raise it, or remove forwardBody.")),
         (StatusCode::GATEWAY_TIMEOUT, "upstream_timeout" | "upstream_send_timeout") => {
@@ -44,7 +63,7 @@ fn advice(status: StatusCode, cause: Cause) -> Option<(&'static str, &'static st
         }
         (
             StatusCode::BAD_GATEWAY,
-            "upstream_closed" | "upstream_invalid_response" | "upstream_tls_failed",
+            "upstream_closed" | "upstream_invalid_response" | "upstream_tls_protocol",
         ) => Some((
             "BackendProtocol",
             "Read the log of the backend. If it expects another protocol, set the annotation backend-protocol to HTTP, \

@@ -31,6 +31,20 @@ pub fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemErro
     Ok(found)
 }
 
+/// The certificates or revocation lists of a file as people save it: one in DER, or several in PEM, also indented, in
+/// UTF-16, with byte order marks, or joined without a line break. Skipping such a block could drop a revocation.
+pub fn saved<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Vec<T>, PemError> {
+    let converted = crate::text::from_utf16(bytes);
+    let text = String::from_utf8_lossy(converted.as_ref().map_or(bytes, |text| text));
+    if bytes.starts_with(&[0x30]) && bytes.get(1) > Some(&0x80) && !text.contains("-----BEGIN ") {
+        return Ok(vec![bytes.to_vec().into()]);
+    }
+    let text = text.replace('\u{feff}', "\n").replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let text: String = text.split(['\n', '\r']).flat_map(|line| [line.trim(), "\n"]).collect();
+    let blocks = T::pem_slice_iter(text.as_bytes()).enumerate();
+    blocks.map(|(index, block)| block.map_err(|_| PemError::Malformed(index + 1))).collect()
+}
+
 /// `text` must contain exactly one signing request.
 pub fn signing_request(text: &[u8]) -> Result<Vec<u8>, PemError> {
     const LABEL: &str = "CERTIFICATE REQUEST";

@@ -5,11 +5,10 @@
 use std::time::Duration;
 
 use portcullis_base::pem;
-use portcullis_tls::path::{Revocation, RevocationLists, Validation, permitted_uri_host};
+use portcullis_tls::path::{ChainError, Profile, Purpose, Refusal, Trust, TrustError, permitted_uri_host};
 use portcullis_tls::spiffe::SpiffeId;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use time::OffsetDateTime;
-use webpki::{KeyUsage, anchor_from_trusted_cert};
 
 use super::bundle::RootBundle;
 use super::certificate::{Certificate, CertificateError};
@@ -121,8 +120,8 @@ pub struct Authority {
     chain: Vec<Certificate>,
     roots: RootBundle,
     revocations: Vec<CertificateRevocationListDer<'static>>,
-    /// `revocations`, parsed.
-    revocation_lists: RevocationLists,
+    /// `roots` and `revocations`.
+    trust: Trust,
     revoked: bool,
     expires_at: OffsetDateTime,
 }
@@ -146,18 +145,12 @@ impl Authority {
             let subject = expired.subject_text.clone();
             return Err(CaMaterialError::ChainExpired { subject, at: expired.not_after });
         }
-        let lists = parse_lists(&revocations, chain.iter().chain(roots.iter()))?;
+        // A CRL of an intermediate must have a valid signature too.
+        trust_in(chain.iter().chain(roots.iter()), &revocations)?;
+        let trust = trust_in(roots.iter(), &revocations)?;
         let expires_at = path_expiry(&signer, &chain, &roots);
-        let mut authority = Self {
-            signer,
-            key,
-            chain,
-            roots,
-            revocations,
-            revocation_lists: lists,
-            revoked: false,
-            expires_at,
-        };
+        let mut authority =
+            Self { signer, key, chain, roots, revocations, trust, revoked: false, expires_at };
         authority.revoked = authority.self_check(now)?;
         Ok(authority)
     }
@@ -259,6 +252,11 @@ impl Authority {
         self.revoked
     }
 
+    /// The roots and CRLs, as peers apply them.
+    pub fn trust(&self) -> &Trust {
+        &self.trust
+    }
+
     /// Returns the leaf of a client certificate chain (leaf first) if it verifies against the current roots and CRLs.
     pub fn verify_client(
         &self,
@@ -266,7 +264,7 @@ impl Authority {
         now: OffsetDateTime,
     ) -> Result<Certificate, ClientCertificateError> {
         let (leaf, above) = chain.split_first().ok_or(CertificateError::Empty)?;
-        verify_der(leaf, above, &self.roots, KeyUsage::client_auth(), &self.revocation_lists, now)?;
+        self.trust.validate(leaf, above, Purpose::Client, seconds(now))?;
         Ok(Certificate::from_der(leaf.clone())?)
     }
 
@@ -307,13 +305,12 @@ impl Authority {
         let leaf = self
             .issue(&PublicKey::from_own_key(&self.key), &names, Duration::from_secs(60), now)
             .map_err(|e| failed(&e))?;
-        for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
+        for usage in [Purpose::Server, Purpose::Client] {
             verify(&leaf.leaf, &self.chain, &self.roots, usage, now).map_err(|why| failed(&why))?;
         }
         let above: Vec<_> = self.chain.iter().map(|link| link.der().clone()).collect();
-        let listed =
-            verify_der(&leaf.leaf, &above, &self.roots, KeyUsage::server_auth(), &self.revocation_lists, now);
-        Ok(listed == Err(webpki::Error::CertRevoked))
+        let listed = self.trust.validate(&leaf.leaf, &above, Purpose::Server, seconds(now));
+        Ok(listed.is_err_and(|refusal| refusal.error == ChainError::Revoked))
     }
 }
 
@@ -322,52 +319,34 @@ pub enum ClientCertificateError {
     #[error(transparent)]
     Certificate(#[from] CertificateError),
     #[error(transparent)]
-    Chain(#[from] webpki::Error),
+    Chain(#[from] Refusal),
 }
 
 pub fn verify(
     leaf: &CertificateDer<'_>,
     intermediates: &[Certificate],
     roots: &RootBundle,
-    usage: KeyUsage,
+    purpose: Purpose,
     now: OffsetDateTime,
-) -> Result<(), webpki::Error> {
+) -> Result<(), Refusal> {
     let intermediates: Vec<_> = intermediates.iter().map(|link| link.der().clone()).collect();
-    verify_der(leaf, &intermediates, roots, usage, &RevocationLists::default(), now)
+    let trust = trust_in(roots.iter(), &[]).map_err(|_| Refusal::about(ChainError::UnknownIssuer, leaf))?;
+    trust.validate(leaf, &intermediates, purpose, seconds(now)).map(drop)
 }
 
-fn verify_der(
-    leaf: &CertificateDer<'_>,
-    intermediates: &[CertificateDer<'_>],
-    roots: &RootBundle,
-    usage: KeyUsage,
-    lists: &RevocationLists,
-    now: OffsetDateTime,
-) -> Result<(), webpki::Error> {
-    // webpki does not check the validity of trust anchors.
-    let anchors: Vec<_> = roots
-        .iter()
-        .filter(|root| root.is_valid_at(now))
-        .filter_map(|root| anchor_from_trusted_cert(root.der()).ok())
-        .collect();
-    let validation = Validation {
-        anchors: &anchors,
-        usage,
-        lists,
-        // Not every issuer publishes a CRL, and an expired CRL still revokes the certificates on it.
-        revocation: Revocation::IfListed,
-        now: u64::try_from(now.unix_timestamp()).unwrap_or(0),
-    };
-    validation.validate(leaf, intermediates).map(drop)
-}
-
-/// A CRL whose issuer is among `issuers` must have a valid signature.
-fn parse_lists<'a>(
+fn trust_in<'a>(
+    certificates: impl Iterator<Item = &'a Certificate>,
     lists: &[CertificateRevocationListDer<'static>],
-    issuers: impl Iterator<Item = &'a Certificate>,
-) -> Result<RevocationLists, CaMaterialError> {
-    let issuers: Vec<_> = issuers.map(|issuer| issuer.der().clone()).collect();
-    RevocationLists::new(lists, &issuers).map_err(|error| CaMaterialError::RevocationList(error.to_string()))
+) -> Result<Trust, CaMaterialError> {
+    let certificates: Vec<_> = certificates.map(|it| it.der().clone()).collect();
+    Trust::new(Profile::Mesh, &certificates, lists).map_err(|error| match error {
+        TrustError::Certificate { .. } => CaMaterialError::NoPathToRoot(error.to_string()),
+        TrustError::List(_) => CaMaterialError::RevocationList(error.to_string()),
+    })
+}
+
+pub(crate) fn seconds(time: OffsetDateTime) -> u64 {
+    u64::try_from(time.unix_timestamp()).unwrap_or(0)
 }
 
 fn check_signer(signer: &Certificate, key: &PrivateKey, now: OffsetDateTime) -> Result<(), CaMaterialError> {

@@ -100,8 +100,12 @@ pub fn csr_tls(
     authority: &Authority,
     now: OffsetDateTime,
 ) -> Result<ServiceTls, ServiceTlsError> {
-    let roots = authority.roots().iter().filter(|root| root.is_valid_at(now)).map(|root| root.der());
-    ServiceTls::with_client_auth(certificate, Protocol::Http2, roots, authority.revocations().to_vec())
+    ServiceTls::with_client_auth(
+        certificate,
+        Protocol::Http2,
+        authority.trust(),
+        crate::authority::seconds(now),
+    )
 }
 
 fn names_of(hosts: &[String]) -> Vec<SubjectName> {

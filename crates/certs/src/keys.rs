@@ -36,7 +36,7 @@ pub use completion::CaCertificate;
 pub use contents::{FileContents, KeyId};
 pub use error::{GenerateError, KeyPairError, KeyPairWarning, Part, PemProblem};
 pub use lineage::{Lineage, Origin};
-pub(crate) use name::NameId;
+pub use name::NameId;
 use private::{KeyDer, PrivateKey};
 
 /// Maximum size of `tls.crt` and of `tls.key`, in bytes.
@@ -174,6 +174,15 @@ impl KeyPair {
     /// Generates the self-signed default certificate: P-256, valid for 365 days. Dashboards for ingress-nginx look
     /// for its common name.
     pub fn generate_default() -> Result<Self, GenerateError> {
+        Self::default_with(&rcgen::KeyPair::generate()?)
+    }
+
+    /// The same with an RSA key of 2048 bits.
+    pub fn generate_default_with_rsa() -> Result<Self, GenerateError> {
+        Self::default_with(&rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256)?)
+    }
+
+    fn default_with(key: &rcgen::KeyPair) -> Result<Self, GenerateError> {
         let mut params = rcgen::CertificateParams::new(["ingress.local".to_owned()])?;
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(rcgen::DnType::OrganizationName, "Acme Co");
@@ -183,8 +192,7 @@ impl KeyPair {
         params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
         params.not_before = time::OffsetDateTime::now_utc();
         params.not_after = params.not_before + time::Duration::days(365);
-        let key = rcgen::KeyPair::generate()?;
-        let certificate = params.self_signed(&key)?;
+        let certificate = params.self_signed(key)?;
         let key_pem = Zeroizing::new(key.serialize_pem());
         Ok(Self::parse(certificate.pem().as_bytes(), key_pem.as_bytes())?)
     }

@@ -1,7 +1,7 @@
 //! The threshold at which warnings, the admin page and the CLI report that a certificate expires soon. The alert
 //! `PortcullisCertificateExpires` repeats it in PromQL.
 
-use rustls::pki_types::pem::PemObject;
+use portcullis_base::pem;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate, X509Name};
 
@@ -54,8 +54,8 @@ impl Dated {
             let (not_before, not_after) = (list.last_update().timestamp(), list.next_update()?.timestamp());
             Some(Self { subject: None, issuer: short(list.issuer()), not_before, not_after })
         };
-        let certificates = CertificateDer::pem_slice_iter(certificates_pem).map_while(Result::ok);
-        let lists = CertificateRevocationListDer::pem_slice_iter(lists_pem).map_while(Result::ok);
+        let certificates = pem::saved::<CertificateDer>(certificates_pem).into_iter().flatten();
+        let lists = pem::saved(lists_pem).into_iter().flatten();
         certificates.filter_map(|der| Self::of_certificate(&der)).chain(lists.filter_map(of_list)).collect()
     }
 
@@ -71,7 +71,8 @@ impl Dated {
     }
 }
 
-fn short(name: &X509Name<'_>) -> String {
+/// The common name, if there is one.
+pub fn short(name: &X509Name<'_>) -> String {
     const MAX_LENGTH: usize = 128;
     let common = name.iter_common_name().find_map(|common| common.as_str().ok());
     common.map_or_else(|| name.to_string(), str::to_owned).chars().take(MAX_LENGTH).collect()

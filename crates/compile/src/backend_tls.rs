@@ -102,7 +102,7 @@ pub(super) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTl
     };
     let tls = ClientTls::to_backends(&client::BackendTlsOptions {
         own: secret.map(own_certificate).transpose()?.flatten(),
-        accepted: accepted(stated, secret)?,
+        accepted: accepted(store, stated, secret)?,
         versions: &stated.versions,
         ciphers: &stated.ciphers,
         sends_name: !stated.hides_name,
@@ -121,6 +121,7 @@ fn own_certificate<'a>(
 }
 
 fn accepted(
+    store: &Store,
     stated: &StatedTls,
     secret: Option<(&ObjectName, &Secret)>,
 ) -> Result<BackendTrust, BackendTlsError> {
@@ -128,9 +129,8 @@ fn accepted(
         return Ok(BackendTrust::Any);
     }
     let Some((name, secret)) = secret else { return Ok(BackendTrust::Public) };
-    let ca = secret.client_ca.as_ref().ok_or_else(|| BackendTlsError::NoAuthorities(name.clone()))?;
-    let authorities = ca.authorities();
     let authorities =
-        authorities.map_err(|error| BackendTlsError::Authorities(name.clone(), error.clone()))?;
-    Ok(BackendTrust::IssuedBy(authorities.clone(), stated.depth.unwrap_or(1)))
+        store.authorities_of(secret).ok_or_else(|| BackendTlsError::NoAuthorities(name.clone()))?;
+    let authorities = authorities.map_err(|error| BackendTlsError::Authorities(name.clone(), error))?;
+    Ok(BackendTrust::IssuedBy(authorities, stated.depth.unwrap_or(1)))
 }

@@ -242,15 +242,15 @@ impl ClientAuths<'_> {
             refuse("SecretNotFound", format!("Secret {name} does not exist"));
             return None;
         };
-        let Some(ca) = &secret.client_ca else {
+        let Some(authorities) = self.store.authorities_of(secret) else {
             refuse(
                 "ClientCaMissing",
                 format!("Secret {name} has no ca.crt, which is required to verify clients"),
             );
             return None;
         };
-        let authorities = match ca.authorities() {
-            Ok(authorities) => authorities.clone(),
+        let authorities = match authorities {
+            Ok(authorities) => authorities,
             Err(error) => {
                 let why = format!("The CA certificates in Secret {name} are invalid: {error}");
                 refuse("InvalidClientCa", why.clone());
@@ -284,7 +284,7 @@ impl ClientAuths<'_> {
         };
         if authorities.has_expired_list(now) {
             let message = format!(
-                "A revocation list in ca.crl of Secret {secret} has expired: clients with certificates of its issuer are rejected."
+                "A revocation list of Secret {secret} has expired: clients with certificates of its issuer are rejected."
             );
             warn(Severity::Error, "RevocationListExpired", message);
         }

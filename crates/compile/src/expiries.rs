@@ -16,6 +16,7 @@ use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_store::{Changes, Store};
 
+use super::bundles::{self, Examined};
 use super::certificates::date;
 use super::classes::Classes;
 use super::report::Subject;
@@ -91,13 +92,14 @@ impl Compiled {
         }
         for source in touched {
             let is_used = self.expiry_users.counts.contains_key(&source);
-            let items =
-                is_used.then(|| self.read(store, &source)).flatten().map(relevant).unwrap_or_default();
+            let Examined { mut diagnostics, mut dates } = self.examine_bundle(store, &source, is_used, now);
+            dates.extend(is_used.then(|| self.read(store, &source)).flatten().into_iter().flatten());
+            let items = relevant(dates);
             let changes = items.iter().flat_map(|it| [it.warning_time(), it.expiry_time()]);
             let subject = Subject::Expiry(source.clone());
             self.rechecks.set(subject.clone(), changes.filter(|at| *at > now).min());
-            self.report
-                .set(subject, items.iter().filter_map(|it| diagnose(&source, it, &items, now)).collect());
+            diagnostics.extend(items.iter().filter_map(|it| diagnose(&source, it, &items, now)));
+            self.report.set(subject, diagnostics);
             if items.is_empty() {
                 self.snapshot.expiries.remove(&source);
             } else {
@@ -142,11 +144,7 @@ impl Compiled {
                 let bundle = trust::find_bundle(store, &self.snapshot.settings, object.kind, name)?;
                 Dated::all_of(bundle.roots.as_bytes(), bundle.revocations.as_bytes())
             }
-            (_, Kind::Secret) => store.secret(name)?.client_ca.as_ref()?.dates(),
-            (_, Kind::ConfigMap) => {
-                Dated::all_of(store.config_map(name)?.data.get("ca.crt")?.as_bytes(), &[])
-            }
-            _ => Dated::all_of(store.cluster_trust_bundle(name)?.certificates.as_bytes(), &[]),
+            (_, kind) => bundles::read(store, &(kind, name.clone()))?.dates(),
         })
     }
 }

@@ -17,7 +17,7 @@ use super::classes::Classes;
 use super::report::Subject;
 use super::residents::Residents;
 use super::staples::StapleChanges;
-use super::{Compiled, same};
+use super::{Compiled, cipher_suites, same};
 
 /// Route sets with `spec.tls`, the oldest first.
 pub(super) struct Providers<'a> {
@@ -63,7 +63,12 @@ impl Compiled {
         let mut outcome = outcome_of(&providers.own);
         let is_lost = |own: &Arc<HostCertificates>| own.first().hold == Some(Hold::NameLost);
         let is_open = outcome.certificates.as_ref().is_none_or(is_lost) && !providers.guests.is_empty();
-        if is_open || outcome.certificates.iter().flat_map(|it| it.iter()).any(Binding::is_leftover) {
+        let own_policy = self.snapshot.hosts.get(pattern).and_then(|host| host.tls.as_deref());
+        let inherits_key = outcome.certificates.is_none() && own_policy.is_some_and(cipher_suites::is_narrow);
+        if is_open
+            || inherits_key
+            || outcome.certificates.iter().flat_map(|it| it.iter()).any(Binding::is_leftover)
+        {
             self.heirs.insert(pattern.clone());
         } else if self.heirs.contains(pattern) {
             self.heirs.remove(pattern);
@@ -76,6 +81,12 @@ impl Compiled {
             let used = outcome.certificates.as_deref().unwrap_or_else(|| inherited(served, pattern));
             let unused = providers.guests.iter().flat_map(|set| report_unused(store, &residents, set, used));
             outcome.diagnostics.extend(unused);
+        }
+
+        if let Some(used) = outcome.certificates.as_ref().or(inherits_key.then(|| inherited(served, pattern)))
+        {
+            let policy = own_policy.unwrap_or(&self.snapshot.tls);
+            outcome.diagnostics.extend(cipher_suites::diagnose(policy, pattern, used.iter()));
         }
 
         let subject = Subject::Certificates(pattern.clone());
@@ -102,7 +113,12 @@ impl Compiled {
     ) -> Vec<HostPattern> {
         let before = self.snapshot.certificates.default.clone();
         let previous = self.inherited_certificates.get(&HostPattern::Any).unwrap_or(&before).clone();
-        let outcome = certificates::compile_default_certificate(gate, &self.generated, Some(&previous));
+        let mut outcome = certificates::compile_default_certificate(gate, &self.generated, Some(&previous));
+        outcome.diagnostics.extend(cipher_suites::diagnose(
+            &self.snapshot.tls,
+            &HostPattern::Any,
+            outcome.certificates.iter(),
+        ));
         if !Arc::ptr_eq(&before, &outcome.certificates) {
             self.replace_leaves(staples, Some(&before), Some(&outcome.certificates));
             self.recertified.push(HostPattern::Any);

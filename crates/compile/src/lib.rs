@@ -7,7 +7,9 @@
 mod api_keys;
 mod auth;
 mod backend_tls;
+pub mod bundles;
 pub mod certificates;
+mod cipher_suites;
 mod classes;
 mod client_auth;
 mod closed_hosts;
@@ -105,6 +107,8 @@ pub struct Compiled {
     pub staple_demand: Demand,
     /// Changes to the set of certificates that are checked for revocation.
     pub revocation_demand: Demand,
+    /// Revocation lists to download.
+    pub wanted_lists: bundles::WantedLists,
     /// Session ticket keys shared between replicas.
     pub ticket_keys: Option<SharedKeys>,
     pub limit_server: ConfiguredServer,
@@ -163,6 +167,7 @@ impl Compiled {
             replaced_listeners: Arc::default(),
             staple_demand: Demand::default(),
             revocation_demand: Demand::default(),
+            wanted_lists: bundles::WantedLists::new(),
             ticket_keys: None,
             limit_server: ConfiguredServer::None,
             inherited_certificates: InheritedCertificates::default(),

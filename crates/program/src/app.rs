@@ -15,6 +15,7 @@ mod gate_state;
 mod handover;
 mod http3;
 mod issuers;
+mod kept_lists;
 mod lost_guards;
 mod ocsp_metrics;
 mod port_thread;
@@ -136,6 +137,7 @@ pub fn serve(
     let mut control = Control::new(settings, compiled, tickets, sockets, logging, handover)?;
     control.http3 = http3;
     control.handover.successor_state.gate().apply_to(&mut control.compiled, &mut control.store);
+    control.handover.successor_state.lists().apply_to(&mut control.store);
     control.stapler.inherit(withdrawals);
     control.edits.file = inputs.file.clone().map(Arc::new);
     control.edits.notices.clone_from(&loaded.notices);

@@ -22,7 +22,6 @@ use portcullis_net::stall::MIN_PROGRESS;
 use portcullis_snapshot::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::hosts::BackendTls;
 use portcullis_telemetry::host_events::HostError;
-use portcullis_telemetry::reasons::Cause;
 use portcullis_telemetry::worker_stats::Relayed;
 
 pub use self::passthrough::pass_through;
@@ -118,7 +117,7 @@ async fn relay(
             tracing::debug!(client = %client.address, %error, "connection not relayed");
             record.status = error.status();
             record.set_reason(error.reason.name());
-            let counted = HostError::new(Cause::Exchange(error.reason.name()), Some(record.status));
+            let counted = HostError::new(error.cause(), Some(record.status));
             record.count_error(counted.with_client(client.address.ip()));
             let is_denied = record.status == StatusCode::FORBIDDEN;
             return if is_denied { stats.denied.add_one() } else { stats.unavailable.add_one() };

@@ -63,6 +63,8 @@ variables! {
     Https = "https",
     /// `TLSv1.2` or `TLSv1.3`.
     TlsVersion = "ssl_protocol",
+    /// With the name of OpenSSL.
+    TlsCipher = "ssl_cipher",
     /// The server name that the client requested.
     ServerName = "ssl_server_name",
     Host = "host" | "server_name" | "best_http_host",

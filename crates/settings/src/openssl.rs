@@ -6,25 +6,44 @@ use std::borrow::Cow;
 use super::field::Unit;
 use super::value::{Invalid, Raw, Value};
 
-/// TLS 1.2 cipher suites in the order of OpenSSL, each with the keywords that select it. TLS 1.3 suites are always
-/// enabled.
-pub const SUITES: [(&str, &[&str]); 6] = [
-    ("ECDHE-ECDSA-AES256-GCM-SHA384", &["ECDSA", "aECDSA", "AES", "AES256", "AESGCM"]),
-    ("ECDHE-RSA-AES256-GCM-SHA384", &["aRSA", "AES", "AES256", "AESGCM"]),
-    ("ECDHE-ECDSA-CHACHA20-POLY1305", &["ECDSA", "aECDSA", "CHACHA20"]),
-    ("ECDHE-RSA-CHACHA20-POLY1305", &["aRSA", "CHACHA20"]),
-    ("ECDHE-ECDSA-AES128-GCM-SHA256", &["ECDSA", "aECDSA", "AES", "AES128", "AESGCM"]),
-    ("ECDHE-RSA-AES128-GCM-SHA256", &["aRSA", "AES", "AES128", "AESGCM"]),
+/// TLS 1.2 cipher suites in the order of OpenSSL. TLS 1.3 suites are always enabled.
+pub const SUITES: [&str; 6] = [
+    "ECDHE-ECDSA-AES256-GCM-SHA384",
+    "ECDHE-RSA-AES256-GCM-SHA384",
+    "ECDHE-ECDSA-CHACHA20-POLY1305",
+    "ECDHE-RSA-CHACHA20-POLY1305",
+    "ECDHE-ECDSA-AES128-GCM-SHA256",
+    "ECDHE-RSA-AES128-GCM-SHA256",
+];
+
+/// The suites of OpenSSL that old peers depend on and rustls lacks: those with CBC, DHE or RSA key exchange.
+const LACKING: [&str; 19] = [
+    "ECDHE-RSA-AES128-SHA256",
+    "AES128-GCM-SHA256",
+    "DHE-RSA-AES128-GCM-SHA256",
+    "ECDHE-RSA-AES256-SHA384",
+    "ECDHE-RSA-AES128-SHA",
+    "ECDHE-RSA-AES256-SHA",
+    "ECDHE-ECDSA-AES128-SHA256",
+    "ECDHE-ECDSA-AES256-SHA384",
+    "ECDHE-ECDSA-AES128-SHA",
+    "ECDHE-ECDSA-AES256-SHA",
+    "AES256-GCM-SHA384",
+    "AES128-SHA256",
+    "AES256-SHA256",
+    "AES128-SHA",
+    "AES256-SHA",
+    "DHE-RSA-AES256-GCM-SHA384",
+    "DHE-RSA-CHACHA20-POLY1305",
+    "DHE-RSA-AES128-SHA",
+    "DHE-RSA-AES256-SHA",
 ];
 
 /// Key exchange groups, with their names in OpenSSL and in the IANA registry.
 pub const GROUPS: [&str; 7] =
     ["X25519MLKEM768", "X25519", "prime256v1", "secp384r1", "P-256", "P-384", "secp256r1"];
 
-/// Keywords that select all [`SUITES`].
-const ALL: [&str; 10] =
-    ["ALL", "DEFAULT", "HIGH", "TLSv1.2", "ECDH", "ECDHE", "EECDH", "kECDHE", "kEECDH", "FIPS"];
-const OLD_VERSIONS: [&str; 5] = ["SSLv2", "SSLv3", "TLSv1", "TLSv1.0", "TLSv1.1"];
+pub const OLD_VERSIONS: [&str; 5] = ["SSLv2", "SSLv3", "TLSv1", "TLSv1.0", "TLSv1.1"];
 
 /// Value without unsupported entries.
 pub(super) struct Filtered<'a> {
@@ -43,7 +62,7 @@ pub(super) fn fit<'a>(key: &str, value: &'a Raw) -> Result<Filtered<'a>, Invalid
         }
         "ssl-ciphers" => {
             let (kept, ignored) = select(&list()?);
-            (kept, ignored, SUITES.map(|(name, _)| name).join(", "))
+            (kept, ignored, SUITES.join(", "))
         }
         "ssl-ecdh-curve" => {
             let (kept, ignored) = list()?.into_iter().partition(|name| is_one_of(&GROUPS, name));
@@ -66,11 +85,27 @@ fn is_one_of(names: &[&str], name: &str) -> bool {
 
 /// Evaluates a cipher list (see `ciphers(1)` of OpenSSL). Returns the selected suites and the words that select none.
 pub fn select(list: &[String]) -> (Vec<String>, Vec<String>) {
+    select_from(&SUITES, list)
+}
+
+/// The common suites that OpenSSL also selects for the groups in `list`, such as `HIGH`, and that are not supported.
+pub fn lacking_in_groups(list: &str) -> Vec<String> {
+    let words: Vec<_> = list.split([':', ',', ' ']).map(str::to_owned).collect();
+    let (mut lacking, _) = select_from(&LACKING, &words);
+    // `select` reports words that select nothing else.
+    lacking.retain(|name| {
+        words.iter().any(|word| selects(word, name) && SUITES.iter().any(|it| selects(word, it)))
+    });
+    lacking
+}
+
+fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<String>) {
     let mut selected: Vec<&str> = Vec::new();
     let mut excluded: Vec<&str> = Vec::new();
     let (mut tls13, mut ignored) = (Vec::new(), Vec::new());
     for word in list {
-        let found = matching(word.trim_start_matches(['!', '-', '+']));
+        let bare = word.trim_start_matches(['!', '-', '+']);
+        let found: Vec<_> = suites.iter().copied().filter(|name| selects(bare, name)).collect();
         match word.chars().next() {
             Some('!') => {
                 selected.retain(|name| !found.contains(name));
@@ -96,13 +131,28 @@ pub fn select(list: &[String]) -> (Vec<String>, Vec<String>) {
     (selected, ignored)
 }
 
-/// Returns the suites that match all parts of `word`, such as `ECDHE+AESGCM`.
-fn matching(word: &str) -> Vec<&'static str> {
-    let selects =
-        |part: &str, name: &str, words: &[&str]| part == name || ALL.contains(&part) || words.contains(&part);
-    let suites = SUITES.iter();
-    let suites = suites.filter(|(name, words)| word.split('+').all(|part| selects(part, name, words)));
-    suites.map(|(name, _)| *name).collect()
+/// Whether the suite `name` matches all parts of `word`, such as `ECDHE+AESGCM`.
+fn selects(word: &str, name: &str) -> bool {
+    let has = |part| name.split('-').any(|it| it == part);
+    let (has_mac, is_old) = (!has("GCM") && !has("POLY1305"), has("SHA"));
+    word.split('+').all(|keyword| match keyword {
+        "ALL" | "DEFAULT" | "FIPS" | "HIGH" => true,
+        "ECDH" | "ECDHE" | "EECDH" | "kECDHE" | "kEECDH" => has("ECDHE"),
+        "DH" | "DHE" | "EDH" | "kDHE" | "kEDH" => has("DHE"),
+        "RSA" | "kRSA" => !has("ECDHE") && !has("DHE"),
+        "ECDSA" | "aECDSA" => has("ECDSA"),
+        "aRSA" => !has("ECDSA"),
+        "AES" => has("AES128") || has("AES256"),
+        "AES128" | "AES256" | "CHACHA20" => has(keyword),
+        "AESGCM" => has("GCM"),
+        "CBC" => has_mac,
+        "SHA256" | "SHA384" => has_mac && has(keyword),
+        "SHA" | "SHA1" => is_old,
+        "SSLv3" => is_old && !has("ECDHE"),
+        "TLSv1" | "TLSv1.0" => is_old && has("ECDHE"),
+        "TLSv1.2" => !is_old,
+        _ => keyword == name,
+    })
 }
 
 #[cfg(test)]
@@ -119,7 +169,7 @@ mod tests {
 
     #[test]
     fn selects_the_same_suites_as_openssl() {
-        let all = SUITES.map(|(name, _)| name);
+        let all = SUITES;
         let [ecdsa256, rsa256, ecdsa_chacha, rsa_chacha, ecdsa128, rsa128] = all;
         for (list, expected, ignored) in [
             ("HIGH:!aNULL:!MD5", &all[..], ""),
@@ -139,6 +189,33 @@ mod tests {
             assert_eq!(selected, expected, "{list}");
             let message = message.unwrap_or_default();
             assert_eq!(message.split(" not supported").next(), Some(ignored), "{list}");
+        }
+    }
+
+    #[test]
+    fn groups_select_the_same_missing_suites_as_in_openssl() {
+        for list in [
+            "HIGH:!aNULL:!MD5",
+            "ECDHE+AESGCM:ECDHE+CHACHA20",
+            "EECDH+AES:!SHA1",
+            "AESGCM:!kRSA",
+            "DEFAULT:!CBC:!DHE:!RSA",
+            "ALL:!SHA1:!SHA256:!SHA384:!kEDH",
+            "TLSv1.2:!aECDSA:-AES256",
+            "aRSA+AES128:!SSLv3",
+            "ECDHE:!TLSv1",
+        ] {
+            let output = std::process::Command::new("openssl").args(["ciphers", list]).output().unwrap();
+            let text = String::from_utf8(output.stdout).unwrap();
+            let theirs =
+                text.trim().split(':').filter(|name| LACKING.contains(name) || SUITES.contains(name));
+            let words: Vec<_> = list.split(':').map(str::to_owned).collect();
+            let ours = [select(&words).0, lacking_in_groups(list)].concat();
+            // Not all builds of OpenSSL have DHE.
+            let is_common = |name: &&str| !name.starts_with("DHE");
+            let ours: std::collections::BTreeSet<_> =
+                ours.iter().map(String::as_str).filter(is_common).collect();
+            assert_eq!(ours, theirs.filter(is_common).collect(), "{list}");
         }
     }
 

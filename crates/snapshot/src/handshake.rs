@@ -144,6 +144,7 @@ impl Snapshot {
                 policy,
                 port,
                 version: "",
+                cipher: "",
                 listener,
                 client: None,
                 client_certificate: None,

@@ -8,6 +8,7 @@ pub mod foreign_policies;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod kubernetes;
+pub mod list_downloads;
 pub mod local_ca;
 pub mod mesh_files;
 pub mod origins;

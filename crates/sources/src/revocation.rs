@@ -5,8 +5,8 @@
 //! ACME directory (`ari`). The tasks write to `results`, whose changes become events for the store.
 
 mod ari;
-mod budget;
-mod context;
+pub(crate) mod budget;
+pub(crate) mod context;
 pub(crate) mod http;
 mod lists;
 mod metrics;

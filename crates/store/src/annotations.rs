@@ -61,6 +61,7 @@ pub(crate) use spelling::may_restrict;
 pub use stated::Stated;
 pub use without_effect::{Treatment, WITHOUT_EFFECT};
 
+use crate::list_downloads;
 use crate::routes::{Reference, RouteSet};
 use mistakes::Annotated;
 use row::{AnnotationValue, Invalid};
@@ -302,6 +303,18 @@ impl<'a> Given<'a> {
                     stated.route.refusal.get_or_insert(name);
                 }
                 treatment.diagnostic(name, self.text)
+            }
+            None if list_downloads::is_meant(self.key) => {
+                stated.route.refusal.get_or_insert("crl-urls");
+                Some((
+                    Severity::Error,
+                    "InvalidAnnotation",
+                    format!(
+                        "The annotation is not read here: {}. {}.",
+                        list_downloads::MISPLACED,
+                        row::CLOSES
+                    ),
+                ))
             }
             None => Some((Severity::Warning, "UnknownAnnotation", self.unknown())),
         }

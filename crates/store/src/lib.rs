@@ -13,6 +13,7 @@ mod guard_annotations;
 mod index;
 pub mod ingress;
 mod intermediates;
+pub mod list_downloads;
 pub mod manifest;
 pub mod near_misses;
 pub mod objects;
@@ -70,6 +71,8 @@ pub enum Event {
     File(budget::SharedFile),
     /// CA certificates from a file or a download, which complete the chains of this namespace.
     Intermediates(Arc<str>, Vec<CaCertificate>),
+    /// The result of a download of a revocation list. `None` if no object names its URL any more.
+    Download(list_downloads::ListKey, Option<list_downloads::Download>),
     /// A new OCSP status of a leaf certificate.
     Staple(Arc<OcspStatus>),
     /// The OCSP source no longer tracks the leaf certificate with this fingerprint.
@@ -138,6 +141,7 @@ pub struct Store {
     request_authentications: PolicyTable<RequestAuthentication>,
     secrets: Table<Secret>,
     intermediates: intermediates::Intermediates,
+    downloads: list_downloads::Downloads,
     unreadable: Unreadable,
     services: Table<Service>,
     staples: HashMap<[u8; 32], Arc<OcspStatus>>,
@@ -221,6 +225,7 @@ impl Store {
             Event::Intermediates(namespace, all) => {
                 all.into_iter().for_each(|certificate| self.intermediates.add(&namespace, certificate));
             }
+            Event::Download(key, download) => self.set_download(key, download),
             Event::Staple(status) => self.put_staple(status),
             Event::StapleGone(leaf) => {
                 if self.staples.remove(&leaf).is_some() {

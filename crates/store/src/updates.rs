@@ -316,7 +316,7 @@ impl Store {
     }
 
     /// Records the changes for all route sets that refer to an object.
-    fn touch_references(&mut self, kind: Kind, name: &ObjectName) {
+    pub(super) fn touch_references(&mut self, kind: Kind, name: &ObjectName) {
         self.gateways.touch((kind, name.clone()), &mut self.changes);
         for used_for in [Use::Certificates, Use::Routes] {
             let reference = Reference { kind, name: name.clone(), used_for };

@@ -1,6 +1,7 @@
 //! Reasons for which the gateway responds to a request itself, or a request fails.
 
 use http::StatusCode;
+use portcullis_base::backend_tls_fault::TlsFault;
 use portcullis_base::handshake_cause::HandshakeCause;
 
 /// Declares [`Reason`] from rows of the form `Variant: "name", STATUS, "description", "repair";`.
@@ -176,6 +177,7 @@ pub enum Cause {
     Refusal(Reason),
     /// The exchange with the backend failed; with the name of the failure.
     Exchange(&'static str),
+    BackendTls(TlsFault),
     /// The backend itself responded with 5xx.
     Backend,
     Handshake(HandshakeCause),
@@ -187,6 +189,7 @@ impl Cause {
         match self {
             Self::Refusal(reason) => reason.name(),
             Self::Exchange(name) => name,
+            Self::BackendTls(_) => "upstream_tls_failed",
             Self::Backend => "backend_error",
             Self::Handshake(_) => "handshake_failed",
         }

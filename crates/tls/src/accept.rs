@@ -3,6 +3,7 @@
 //! The caller decides once, when the ClientHello is complete, even if it arrives in several TCP segments or TLS
 //! records. The caller also sets the deadline.
 
+mod generated;
 mod simulated;
 
 use std::borrow::Cow;
@@ -71,6 +72,8 @@ pub struct ServedIdentity {
     pub port: TlsPort,
     /// `TLSv1.2` or `TLSv1.3` after the handshake.
     pub version: &'static str,
+    /// OpenSSL's name of the cipher suite, after the handshake.
+    pub cipher: &'static str,
     /// The Gateway listener that the server name selected.
     pub listener: Option<Arc<str>>,
     /// Identity of a mesh client that presented its certificate in this handshake.
@@ -197,7 +200,7 @@ pub async fn accept<P>(
     let Incoming { stream, read, .. } = start.io;
     let mut start = StartHandshake::from_parts(start.accepted, stream);
     let answer = decide(&Hello(start.client_hello()));
-    let HandshakeParameters { mut identity, certified, stapled } = match answer {
+    let HandshakeParameters { mut identity, mut certified, stapled } = match answer {
         Ok(HelloAction::Handshake(decision)) => decision,
         Ok(HelloAction::Passthrough(to)) => {
             let sent = read.unwrap_or_default();
@@ -219,6 +222,11 @@ pub async fn accept<P>(
         }
     };
     let shares_cipher_suite = identity.policy.shares_cipher_suite(&start.client_hello());
+    if identity.certificate.secret.is_none()
+        && generated::is_needed(identity.policy.keys(&start.client_hello()))
+    {
+        certified = Box::pin(generated::with_rsa()).await.unwrap_or(certified);
+    }
     let config = identity.policy.for_certificate(certified);
     let mut stream = match start.accepted.into_connection(config) {
         Ok(session) => TlsStream::new(start.io, session),
@@ -247,6 +255,8 @@ pub async fn accept<P>(
         Some(ProtocolVersion::TLSv1_3) => "TLSv1.3",
         _ => "",
     };
+    identity.cipher =
+        session.negotiated_cipher_suite().map_or("", |it| super::policy::openssl_name(it.suite()));
     let resumed = session.handshake_kind() == Some(HandshakeKind::Resumed);
     if !resumed {
         identity.client = identity.policy.client(session.peer_certificates()).map(Rc::new);

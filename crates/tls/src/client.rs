@@ -11,27 +11,33 @@ use std::{fmt, io};
 
 use arc_swap::ArcSwap;
 use imbl::HashMap;
+use portcullis_base::backend_tls_fault::TlsFault;
+use portcullis_base::pem;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::own_identity::OwnIdentity;
+use super::path::{Profile, Trust, TrustError};
 use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 use super::spiffe::SpiffeId;
 
 mod backend;
+mod faults;
 #[cfg(test)]
 mod tests;
 
 /// A connection to a backend under TLS.
 pub type BackendTlsStream = tokio_rustls::client::TlsStream<TcpStream>;
 
+pub(crate) use backend::IssuedBy;
 pub use backend::{BackendTlsOptions, BackendTrust, ExpectedName};
+pub(crate) use faults::note_certificate;
+pub use faults::{SecuredStream, fault_in};
 
 /// TLS client configuration for a backend. Two are equal if they are clones or were created from equal route settings;
 /// connections are only reused between equal ones.
@@ -107,8 +113,8 @@ pub enum ClientTlsError {
     Certificate(String),
     #[error("the backend does not support the requested protocol (ALPN)")]
     Protocol,
-    #[error("handshake failed: {0}")]
-    Handshake(#[source] io::Error),
+    #[error("{0}")]
+    Handshake(TlsFault, #[source] io::Error),
 }
 
 /// Why root certificates cannot be used.
@@ -175,7 +181,7 @@ impl ClientTls {
                 Arc::new(config)
             },
         };
-        let stream = TlsConnector::from(config.clone()).connect(server, tcp).await.map_err(explain)?;
+        let stream = handshake(config.clone(), server, tcp).await?;
         // Backends without ALPN support HTTP/1.1; HTTP/2 must be negotiated (RFC 9113, section 3.2).
         match (alpn, stream.get_ref().1.alpn_protocol()) {
             (Alpn::Http1, None | Some(b"http/1.1")) | (Alpn::Http2, Some(b"h2")) | (Alpn::None, _) => {
@@ -242,41 +248,40 @@ impl fmt::Debug for ClientTls {
     }
 }
 
-fn verifier(roots: Roots<'_>) -> Result<Arc<WebPkiServerVerifier>, RootsError> {
-    let roots = Arc::new(root_store(roots)?);
-    let verifier =
-        WebPkiServerVerifier::builder_with_provider(roots, portcullis_certs::crypto::provider()).build();
-    verifier.map_err(|_| RootsError::Empty)
-}
-
-fn root_store(roots: Roots<'_>) -> Result<RootCertStore, RootsError> {
+fn verifier(roots: Roots<'_>) -> Result<Arc<dyn ServerCertVerifier>, RootsError> {
     match roots {
-        Roots::WebPki => Ok(webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect()),
+        Roots::WebPki => {
+            let roots: RootCertStore = webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect();
+            let builder = WebPkiServerVerifier::builder_with_provider(
+                roots.into(),
+                portcullis_certs::crypto::provider(),
+            );
+            Ok(builder.build().map_err(|_| RootsError::Empty)?)
+        }
         Roots::Bundle([]) => Err(RootsError::Empty),
-        Roots::Bundle(certificates) => {
-            let mut store = RootCertStore::empty();
-            for (index, certificate) in certificates.iter().enumerate() {
-                store.add(certificate.clone()).map_err(|_| RootsError::Malformed { index })?;
-            }
-            Ok(store)
-        }
-        Roots::Pem(text) => {
-            let read = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>();
-            root_store(Roots::Bundle(&read.map_err(|_| RootsError::Empty)?))
-        }
+        Roots::Bundle(certificates) => match Trust::new(Profile::Edge, certificates, &[[]; 0]) {
+            Ok(trust) => Ok(Arc::new(PeerVerifier::new(IssuedBy::new(trust)))),
+            Err(TrustError::Certificate { index }) => Err(RootsError::Malformed { index }),
+            Err(TrustError::List(_)) => Err(RootsError::Empty),
+        },
+        Roots::Pem(text) => verifier(Roots::Bundle(&pem::saved(text).map_err(|_| RootsError::Empty)?)),
     }
 }
 
-pub(super) fn explain(error: io::Error) -> ClientTlsError {
-    let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    match cause {
+pub(super) async fn handshake(
+    config: Arc<ClientConfig>,
+    server: ServerName<'static>,
+    tcp: TcpStream,
+) -> Result<BackendTlsStream, ClientTlsError> {
+    let (result, has_certificate) = faults::observe(TlsConnector::from(config).connect(server, tcp)).await;
+    result.map_err(|error| match crate::causes::tls_error(&error) {
         Some(rustls::Error::InvalidCertificate(reason)) => explain_certificate(reason),
         Some(
             rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)
             | rustls::Error::NoApplicationProtocol,
         ) => ClientTlsError::Protocol,
-        _ => ClientTlsError::Handshake(error),
-    }
+        cause => ClientTlsError::Handshake(faults::of_handshake(cause, has_certificate), error),
+    })
 }
 
 fn explain_certificate(reason: &CertificateError) -> ClientTlsError {
@@ -295,6 +300,7 @@ fn explain_certificate(reason: &CertificateError) -> ClientTlsError {
         {
             ClientTlsError::UnknownCa
         }
+        CertificateError::Other(other) => ClientTlsError::Certificate(other.to_string()),
         other => ClientTlsError::Certificate(other.to_string()),
     }
 }

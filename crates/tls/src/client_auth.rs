@@ -7,8 +7,6 @@
 
 mod authorities;
 mod handshake;
-mod trusted;
-mod unversioned;
 
 #[cfg(test)]
 mod tests;
@@ -25,6 +23,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 pub use authorities::{AuthoritiesError, ClientAuthorities, ClientCa};
 pub(super) use handshake::{AnyClient, BoundTickets, ValidClient, continue_verification, with_verification};
 
+pub use super::path::ChainError;
+use super::path::Refusal;
 use super::{client_element, distinguished_name};
 
 /// Maximum length of a subject or issuer name. Clients with a longer one are rejected.
@@ -45,51 +45,6 @@ pub enum ChainTrust {
 pub struct Verification {
     pub trust: ChainTrust,
     pub until: u64,
-}
-
-/// Why a chain was rejected, with the messages of OpenSSL, which nginx also passes to backends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChainError {
-    SelfSigned,
-    UnknownIssuer,
-    Expired,
-    NotYetValid,
-    Revoked,
-    NoList,
-    ListExpired,
-    BadList,
-    BadSignature,
-    Purpose,
-    TooLong,
-    /// An authority's name constraints do not permit a name in the chain.
-    Names,
-    Rejected,
-}
-
-impl ChainError {
-    /// Whether only a trusted authority is missing, which `optional_no_ca` ignores.
-    pub fn is_unknown_authority(self) -> bool {
-        matches!(self, Self::SelfSigned | Self::UnknownIssuer)
-    }
-
-    /// Value of the `ssl-client-verify` header.
-    pub fn failed(self) -> &'static str {
-        match self {
-            Self::SelfSigned => "FAILED:self-signed certificate",
-            Self::UnknownIssuer => "FAILED:unable to get local issuer certificate",
-            Self::Expired => "FAILED:certificate has expired",
-            Self::NotYetValid => "FAILED:certificate is not yet valid",
-            Self::Revoked => "FAILED:certificate revoked",
-            Self::NoList => "FAILED:unable to get certificate CRL",
-            Self::ListExpired => "FAILED:CRL has expired",
-            Self::BadList => "FAILED:CRL signature failure",
-            Self::BadSignature => "FAILED:certificate signature failure",
-            Self::Purpose => "FAILED:unsuitable certificate purpose",
-            Self::TooLong => "FAILED:certificate chain too long",
-            Self::Names => "FAILED:permitted subtree violation",
-            Self::Rejected => "FAILED:certificate rejected",
-        }
-    }
 }
 
 /// The certificate that a client presented on this connection, or in the session that it resumed.
@@ -144,6 +99,11 @@ impl ClientCertificate {
         let verification = authorities.verify(&self.chain, now);
         *verified = Some((authorities.clone(), verification));
         verification.trust
+    }
+
+    /// Logs a refusal that the verification of the chain has not caused.
+    pub fn log_refusal(&self, error: ChainError) {
+        self.chain.iter().take(1).for_each(|leaf| authorities::log(&Refusal::about(error, leaf), leaf));
     }
 
     /// Whether `pattern` matches the subject. Caches the result for the last pattern.

@@ -13,9 +13,8 @@ use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, ClientConfig, Error};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
-use super::client::{BackendTlsStream, ClientTlsError, explain};
+use super::client::{BackendTlsStream, ClientTlsError, handshake};
 use super::mesh::MeshTrust;
 use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 use super::spiffe::SpiffeId;
@@ -80,8 +79,7 @@ impl Via {
     /// Performs the handshake. Cancel-safe.
     pub async fn connect(&self, tcp: TcpStream, address: IpAddr) -> Result<BackendTlsStream, ClientTlsError> {
         let name = ServerName::IpAddress(address.into());
-        let connector = TlsConnector::from(self.client.config(&self.peer));
-        let stream = connector.connect(name, tcp).await.map_err(explain)?;
+        let stream = handshake(self.client.config(&self.peer), name, tcp).await?;
         match stream.get_ref().1.alpn_protocol() {
             Some(b"h2") => Ok(stream),
             _ => Err(ClientTlsError::Protocol),

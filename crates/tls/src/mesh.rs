@@ -5,20 +5,17 @@
 //! or revocation lists change or a certificate expires, open connections are checked again. The authorities for
 //! public clients are separate and provide no identity.
 
-mod revocation;
-
 use std::cell::{OnceCell, RefCell};
 use std::fmt;
 use std::sync::Arc;
 
 use http::HeaderValue;
-use rustls::{CertificateError, DistinguishedName, Error, OtherError, RootCertStore};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, UnixTime};
-use webpki::KeyUsage;
+use portcullis_base::pem;
+use rustls::{CertificateError, DistinguishedName, Error, OtherError};
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::path::{PathVerifier, RevocationLists};
+use super::path::{ChainError, Profile, Purpose, Trust, TrustError};
 use super::peer_verifier::{ExpectedClient, ExpectedPeer, PresentedChain};
 use super::spiffe::{SpiffeError, SpiffeId};
 
@@ -35,7 +32,9 @@ pub struct TrustBundle {
 
 /// Roots, revocation lists and trust domains against which mesh peers are verified.
 pub struct MeshTrust {
-    verifier: PathVerifier,
+    trust: Trust,
+    /// Names of the roots for the CertificateRequest.
+    hints: Vec<DistinguishedName>,
     /// Its source, to detect changes.
     bundle: TrustBundle,
     /// Number of roots that were ignored because they have expired.
@@ -71,33 +70,30 @@ pub enum IdentityError {
 }
 
 impl MeshTrust {
-    /// Creates the verifier. Roots that have expired at `now` (Unix seconds) are ignored, because webpki does not
-    /// check the validity of trust anchors.
+    /// Creates the verifier. Roots that have expired at `now` (Unix seconds) are ignored.
     ///
     /// # Errors
     /// There is no valid root, or the bundle contains something invalid. A revocation list with a wrong signature
     /// would make every handshake fail, so it is an error here.
     pub fn new(bundle: TrustBundle, now: i64) -> Result<Self, MeshTrustError> {
-        let (mut roots, mut authorities) = (RootCertStore::empty(), Vec::new());
-        let (mut expired, mut not_after) = (0, i64::MAX);
-        for certificate in CertificateDer::pem_slice_iter(bundle.roots.as_bytes()) {
-            let certificate = certificate.map_err(|_| MeshTrustError::NoCertificate)?;
-            authorities.push(certificate.clone());
-            let end = end_of_validity(&certificate).unwrap_or(i64::MAX);
-            if end < now {
-                expired += 1;
-                continue;
-            }
-            not_after = not_after.min(end);
-            roots.add(certificate).map_err(|error| MeshTrustError::Root(error.to_string()))?;
+        let roots = pem::saved::<CertificateDer>(bundle.roots.as_bytes()).ok().filter(|all| !all.is_empty());
+        let roots = roots.ok_or(MeshTrustError::NoCertificate)?;
+        let mut lists = Vec::<CertificateRevocationListDer>::new();
+        for text in [&bundle.roots, &bundle.revocations] {
+            lists.extend(
+                pem::saved(text.as_bytes())
+                    .map_err(|_| MeshTrustError::Revocations("malformed PEM".into()))?,
+            );
         }
-        if roots.is_empty() {
-            return Err(if expired == 0 { MeshTrustError::NoCertificate } else { MeshTrustError::Expired });
-        }
-        let lists = revocation::read([&bundle.roots, &bundle.revocations])?;
-        let lists = RevocationLists::new(&lists, &authorities)
-            .map_err(|error| MeshTrustError::Revocations(error.to_string()))?;
-        Ok(Self { verifier: PathVerifier::new(roots, lists), bundle, expired, not_after })
+        let trust = Trust::new(Profile::Mesh, &roots, &lists).map_err(|error| match error {
+            TrustError::Certificate { .. } => MeshTrustError::Root(error.to_string()),
+            TrustError::List(_) => MeshTrustError::Revocations(error.to_string()),
+        })?;
+        let ends = || trust.periods().map(|(_, last)| last.cast_signed());
+        let not_after = ends().filter(|end| now <= *end).min().ok_or(MeshTrustError::Expired)?;
+        let (expired, hints) =
+            (ends().filter(|end| *end < now).count(), trust.subjects(now.max(0).cast_unsigned()));
+        Ok(Self { trust, hints, bundle, expired, not_after })
     }
 
     pub fn bundle(&self) -> &TrustBundle {
@@ -119,23 +115,34 @@ impl MeshTrust {
         self.not_after.saturating_add(1)
     }
 
-    /// Verifies the chain of a server, including revocation.
-    pub(super) fn verify_server(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
-        self.verifier.validate(chain.leaf, chain.above, KeyUsage::server_auth(), chain.now)
+    pub fn trust(&self) -> &Trust {
+        &self.trust
     }
 
-    /// Verifies a chain, leaf first, that was valid under `before`. Skips the signatures if all roots of `before` are
-    /// still trusted.
-    fn verify_again(&self, chain: &[CertificateDer<'static>], before: Option<&Self>) -> ChainStatus {
+    /// Verifies the chain of a server, including revocation.
+    pub(super) fn verify_server(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
+        Ok(self.trust.admits(chain, Purpose::Server).map(drop)?)
+    }
+
+    /// Verifies a chain, leaf first, that was valid under `before`. Its own end at `not_after` is not judged here.
+    fn verify_again(
+        &self,
+        chain: &[CertificateDer<'static>],
+        before: Option<&Self>,
+        not_after: u64,
+    ) -> ChainStatus {
         let Some((leaf, above)) = chain.split_first() else { return ChainStatus::Untrusted };
-        if revocation::revokes(self.verifier.lists(), chain) {
-            return ChainStatus::Revoked;
+        if before.is_none_or(|before| {
+            self.expired != before.expired || self.trust.may_reject(chain, &before.trust)
+        }) {
+            let now = UnixTime::now().as_secs().min(not_after);
+            match self.trust.validate(leaf, above, Purpose::Client, now).map_err(|refusal| refusal.error) {
+                Ok(_) => {}
+                Err(ChainError::Revoked) => return ChainStatus::Revoked,
+                Err(_) => return ChainStatus::Untrusted,
+            }
         }
-        let roots = &self.verifier.roots().roots;
-        let holds_all = |before: &Self| before.verifier.roots().roots.iter().all(|root| roots.contains(root));
-        let verified = before.is_some_and(holds_all)
-            || self.verifier.admits(&PresentedChain { leaf, above, now: UnixTime::now() }).is_ok();
-        if verified && self.identity(leaf).is_ok() { ChainStatus::Valid } else { ChainStatus::Untrusted }
+        if self.identity(leaf).is_ok() { ChainStatus::Valid } else { ChainStatus::Untrusted }
     }
 
     /// Reads the SPIFFE ID of a certificate that was verified before.
@@ -190,7 +197,7 @@ pub(super) struct ClientOfMesh {
 
 impl ExpectedPeer for ClientOfMesh {
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
-        self.trust.verifier.admits(chain)?;
+        self.trust.trust.admits(chain, Purpose::Client)?;
         let refused = |error| Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(error))));
         self.trust.identity(chain.leaf).map(drop).map_err(refused)
     }
@@ -198,7 +205,7 @@ impl ExpectedPeer for ClientOfMesh {
 
 impl ExpectedClient for ClientOfMesh {
     fn authorities(&self) -> &[DistinguishedName] {
-        self.trust.verifier.authorities()
+        &self.trust.hints
     }
 
     fn is_required(&self) -> bool {
@@ -258,7 +265,7 @@ impl MeshClient {
             Some((known, ChainStatus::Valid)) => Some(&**known),
             _ => None,
         };
-        let status = trust.verify_again(&self.chain, before);
+        let status = trust.verify_again(&self.chain, before, self.not_after);
         *checked = Some((trust.clone(), status));
         status
     }
@@ -266,7 +273,7 @@ impl MeshClient {
 
 /// Earliest `notAfter` of a verified chain, in Unix seconds. Ignores expired certificates above the leaf: they cannot
 /// be part of the verified path, but clients may still send old roots.
-pub(super) fn end_of(chain: &[CertificateDer<'_>], now: u64) -> u64 {
+fn end_of(chain: &[CertificateDer<'_>], now: u64) -> u64 {
     let ends = chain.iter().enumerate().filter_map(|(index, certificate)| {
         let end = u64::try_from(end_of_validity(certificate)?).unwrap_or(0);
         (index == 0 || end >= now).then_some(end)

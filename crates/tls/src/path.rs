@@ -1,209 +1,176 @@
-//! Certification path validation (RFC 5280, section 6) for client certificates and mesh peers.
+//! Certification path validation (RFC 5280, section 6) for clients, backends and the mesh
+//! (`docs/adr/0070-one-verifier-for-private-cas.md`).
 //!
-//! webpki builds and validates the path. This module adds support for revocation lists without extensions, and for name
-//! constraints on e-mail addresses, URIs and directory names, which webpki lacks.
+//! A [`Trust`] is a [`bundle`] of certificates with [`lists`] of revoked ones. [`search`] proposes paths from a leaf to an
+//! anchor of the bundle, and [`checks`] judges each of them.
 
+mod bundle;
+mod certificate;
+mod checks;
 mod der;
+mod error;
+mod findings;
+mod lists;
 mod name_constraints;
+mod names;
+mod policies;
+mod pss;
 mod revocation;
+mod search;
+mod signature;
 mod verifier;
 
 #[cfg(test)]
 mod tests;
 
-use std::borrow::Cow;
-use std::time::Duration;
+use std::sync::Arc;
 
-use rustls_pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, TrustAnchor,
-    UnixTime,
-};
-use webpki::{
-    EndEntityCert, Error, ExpirationPolicy, KeyUsage, RevocationCheckDepth, RevocationOptionsBuilder,
-    UnknownStatusPolicy, VerifiedPath,
-};
+use rustls_pki_types::CertificateDer;
 
-use name_constraints::Constraints;
-pub use name_constraints::{check_issued, permitted_uri_host};
-pub use revocation::{ListError, Listed, RevocationLists};
-pub use verifier::PathVerifier;
+use bundle::Bundle;
+pub(crate) use certificate::Certificate;
+pub use error::{ChainError, Refusal, TrustError};
+pub use findings::Finding;
+pub use lists::RevocationList;
+pub use name_constraints::permitted_uri_host;
+use search::Search;
+pub(crate) use signature::PSS_SCHEMES;
 
-/// Rules for revocation checks, if there are revocation lists.
+/// Where peers differ in their rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Revocation {
-    /// Every issuer on the path needs a list that has not expired.
-    Required,
-    /// An issuer may have no list, and an expired list still revokes what it contains.
-    IfListed,
+pub enum Profile {
+    /// As nginx verifies clients and backends. If there are revocation lists, each issuer needs a current one.
+    Edge,
+    /// As ztunnel verifies workloads. A leaf is no CA, an issuer needs no list, and an expired list still revokes.
+    Mesh,
 }
 
-/// Trust anchors and rules for a path.
-pub struct Validation<'a> {
-    pub anchors: &'a [TrustAnchor<'a>],
-    pub usage: KeyUsage,
-    pub lists: &'a RevocationLists,
-    pub revocation: Revocation,
-    /// In Unix seconds.
-    pub now: u64,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    Client,
+    Server,
+}
+
+/// Clones share their certificates and lists.
+#[derive(Clone)]
+pub struct Trust {
+    profile: Profile,
+    bundle: Arc<Bundle>,
+    lists: Vec<Arc<RevocationList>>,
+    needs_lists: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValidPath {
-    /// Index of the trust anchor.
-    pub anchor: usize,
-    /// Number of certificates between the leaf and the anchor.
+    /// Certificates above the leaf that only the peer has supplied.
     pub intermediates: usize,
+    /// The last second of its certificates and required lists, in Unix time.
+    pub until: u64,
 }
 
-impl Validation<'_> {
-    /// Finds a valid path from `leaf` over certificates in `above` to a trust anchor.
+impl Trust {
+    /// Fails for lists that would leave a mesh without a revocation, or the edge without any client.
+    pub fn new(
+        profile: Profile,
+        certificates: &[CertificateDer<'_>],
+        lists: &[impl AsRef<[u8]>],
+    ) -> Result<Self, TrustError> {
+        let bundle = Arc::new(Bundle::new(certificates)?);
+        let parse = |der| RevocationList::parse(der).map(Arc::new).ok_or(TrustError::List("malformed"));
+        let lists = lists.iter().map(AsRef::as_ref).map(parse).collect::<Result<Vec<_>, _>>()?;
+        let faults: Vec<_> = lists.iter().filter_map(|list| list.fault_in(&bundle)).collect();
+        match faults.first() {
+            Some(fault) if profile == Profile::Mesh || faults.len() == lists.len() => {
+                Err(TrustError::List(fault))
+            }
+            _ => Ok(Self {
+                profile,
+                bundle,
+                needs_lists: profile == Profile::Edge && !lists.is_empty(),
+                lists,
+            }),
+        }
+    }
+
+    /// With further lists. Each issuer needs one, even if there are none yet.
+    #[must_use]
+    pub fn with_lists(&self, lists: impl IntoIterator<Item = Arc<RevocationList>>) -> Self {
+        Self { lists: self.lists.iter().cloned().chain(lists).collect(), needs_lists: true, ..self.clone() }
+    }
+
+    /// Finds a valid path from `leaf` to an anchor. `above` may have any certificates, in any order. `now` is in Unix
+    /// seconds.
     pub fn validate(
         &self,
         leaf: &CertificateDer<'_>,
         above: &[CertificateDer<'_>],
-    ) -> Result<ValidPath, Error> {
-        self.validate_with(leaf, above, |_| Ok(()))
+        purpose: Purpose,
+        now: u64,
+    ) -> Result<ValidPath, Refusal> {
+        let leaf = Certificate::parse(leaf).ok_or(Refusal::unreadable())?;
+        let refuse = |error| Refusal::new(error, &leaf);
+        leaf.check_time(now).map_err(refuse)?;
+        if self.profile == Profile::Mesh && leaf.is_ca() {
+            return Err(refuse(ChainError::LeafIsCa));
+        }
+        if self.bundle.pins(&leaf) {
+            let path = ValidPath { intermediates: 0, until: leaf.not_after };
+            // Nothing could revoke it.
+            return if self.needs_lists { Err(refuse(ChainError::NoList)) } else { Ok(path) };
+        }
+        if !leaf.has_extended_usage(purpose) {
+            return Err(refuse(ChainError::Purpose));
+        }
+        let unknown = above.iter().filter(|der| !self.bundle.contains(der));
+        let presented: Vec<_> = unknown.filter_map(|der| Certificate::parse(der)).collect();
+        Search::new(self, &presented, purpose, now).of_leaf(&leaf)
     }
 
-    /// Like [`validate`](Self::validate), but only for anchors whose index `accept` accepts.
-    pub fn validate_with(
-        &self,
-        leaf: &CertificateDer<'_>,
-        above: &[CertificateDer<'_>],
-        accept: impl Fn(usize) -> Result<(), Error>,
-    ) -> Result<ValidPath, Error> {
-        let certificate = EndEntityCert::try_from(leaf)?;
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(self.now));
-        let anchors = mask_anchors(self.anchors);
-        let masked: Vec<_> = above.iter().filter_map(Masked::new).collect();
-        let replaced: Vec<_> = above.iter().map(|certificate| replace(certificate, &masked)).collect();
-        let restoring = webpki::ALL_VERIFICATION_ALGS.iter().filter(|_| !masked.is_empty());
-        let restoring: Vec<_> =
-            restoring.map(|&algorithm| Restoring { algorithm, masked: &masked }).collect();
-        let restoring: Vec<_> =
-            restoring.iter().map(|algorithm| algorithm as &dyn SignatureVerificationAlgorithm).collect();
-        let algorithms = if masked.is_empty() { webpki::ALL_VERIFICATION_ALGS } else { &restoring };
-
-        let lists: Vec<_> = self.lists.extended.iter().collect();
-        // webpki does not know the lists without extensions, so `check_plain` detects missing lists if there are any.
-        let required = self.revocation == Revocation::Required;
-        let missing = if required && !self.lists.has_plain() {
-            UnknownStatusPolicy::Deny
-        } else {
-            UnknownStatusPolicy::Allow
-        };
-        let expired = if required { ExpirationPolicy::Enforce } else { ExpirationPolicy::Ignore };
-        let revocation = RevocationOptionsBuilder::new(&lists).ok().map(|options| {
-            options
-                .with_depth(RevocationCheckDepth::Chain)
-                .with_status_policy(missing)
-                .with_expiration_policy(expired)
-                .build()
-        });
-        let anchor_of = |path: &VerifiedPath<'_>| {
-            let anchor = anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor()));
-            anchor.ok_or(Error::UnknownIssuer)
-        };
-        let check = |path: &VerifiedPath<'_>| {
-            let anchor = anchor_of(path)?;
-            let constraints = self.anchors.get(anchor).and_then(|it| it.name_constraints.as_deref());
-            check_names(leaf, path, constraints, &masked)?;
-            self.lists.check_plain(path, self.revocation, self.now)?;
-            accept(anchor)
-        };
-        let path = certificate.verify_for_usage(
-            algorithms,
-            &anchors,
-            &replaced,
-            time,
-            self.usage,
-            revocation,
-            Some(&check),
-        )?;
-        Ok(ValidPath { anchor: anchor_of(&path)?, intermediates: path.intermediate_certificates().count() })
+    /// Whether `chain` can have become invalid by a change from `before`, apart from its dates. It verifies no signature.
+    pub fn may_reject(&self, chain: &[CertificateDer<'_>], before: &Self) -> bool {
+        let is_listed = |it: &Certificate| self.lists.iter().any(|list| list.names(it));
+        let is_revocable = |der: &CertificateDer<'_>| Certificate::parse(der).is_none_or(|it| is_listed(&it));
+        !self.bundle.extends(&before.bundle)
+            || !self.lists.is_empty()
+                && (self.bundle.certificates().any(is_listed) || chain.iter().any(is_revocable))
     }
-}
 
-/// Applies the name constraints of each authority on the path to all certificates below it.
-fn check_names(
-    leaf: &CertificateDer<'_>,
-    path: &VerifiedPath<'_>,
-    of_anchor: Option<&[u8]>,
-    masked: &[Masked<'_>],
-) -> Result<(), Error> {
-    let intermediates: Vec<_> = path.intermediate_certificates().map(|it| it.der()).collect();
-    let of_intermediates = intermediates.iter().map(|certificate| {
-        // Compares the signed part only, because the bytes around it are not verified.
-        let signed = to_be_signed(certificate);
-        let original = masked.iter().find(|masked| signed == to_be_signed(&masked.copy));
-        name_constraints::extension_of(original.map_or(certificate, |masked| masked.original))
-    });
-    for (above, extension) in of_intermediates.chain([of_anchor]).enumerate() {
-        let Some(constraints) = extension.and_then(Constraints::read) else { continue };
-        constraints.check(leaf, true)?;
-        for certificate in intermediates.iter().take(above) {
-            constraints.check(certificate, false)?;
+    /// Whether a CA of the bundle has signed `list` and may do so. Otherwise returns what is wrong with it.
+    pub fn check_list(&self, list: &RevocationList) -> Result<(), &'static str> {
+        match list.fault_in(&self.bundle) {
+            Some(fault) => Err(fault),
+            None if self.bundle.named(&list.issuer).any(|it| list.is_known_of(&it.certificate)) => Ok(()),
+            None => Err("its issuer is not in ca.crt"),
         }
     }
-    Ok(())
-}
 
-/// The signed part of a certificate.
-fn to_be_signed(certificate: &[u8]) -> Option<&[u8]> {
-    der::elements(der::contents(certificate)?).next()
-}
+    pub fn certificates(&self) -> impl Iterator<Item = CertificateDer<'static>> {
+        self.bundle.certificates().map(|it| it.signed.der().to_vec().into())
+    }
 
-/// An intermediate whose name constraints are hidden from webpki, with the modified copy that webpki gets.
-#[derive(Debug)]
-struct Masked<'a> {
-    original: &'a CertificateDer<'a>,
-    copy: CertificateDer<'static>,
-}
+    /// The first and the last second of each certificate, in Unix time.
+    pub fn periods(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.bundle.certificates().map(|it| (it.not_before, it.not_after))
+    }
 
-impl<'a> Masked<'a> {
-    fn new(original: &'a CertificateDer<'a>) -> Option<Self> {
-        let extension = name_constraints::extension_of(original)?;
-        Some(Self { original, copy: name_constraints::masked(original, extension)?.into() })
+    /// The subjects of the certificates that have not expired at `now`, in DER.
+    pub fn subjects(&self, now: u64) -> Vec<rustls::DistinguishedName> {
+        let current = self.bundle.certificates().filter(|it| now <= it.not_after);
+        current.filter_map(|it| Some(it.raw_subject()?.into())).collect()
+    }
+
+    /// The `nextUpdate` of each complete list that no newer one replaces, in Unix seconds.
+    pub fn list_ends(&self) -> impl Iterator<Item = u64> {
+        let is_replaced = |list: &RevocationList| self.lists.iter().any(|other| other.replaces(list));
+        self.lists
+            .iter()
+            .filter(move |list| !list.is_delta && !is_replaced(list))
+            .filter_map(|list| list.next_update)
     }
 }
 
-fn replace<'a>(certificate: &'a CertificateDer<'a>, masked: &'a [Masked<'_>]) -> CertificateDer<'a> {
-    let copy = masked.iter().find(|masked| masked.original == certificate).map(|masked| &masked.copy);
-    CertificateDer::from(&**copy.unwrap_or(certificate))
-}
-
-fn mask_anchors<'a>(anchors: &'a [TrustAnchor<'a>]) -> Cow<'a, [TrustAnchor<'a>]> {
-    let mut copy = Cow::Borrowed(anchors);
-    for (at, anchor) in anchors.iter().enumerate() {
-        let extension = anchor.name_constraints.as_deref();
-        if let Some(masked) = extension.and_then(|extension| name_constraints::masked(extension, extension))
-            && let Some(anchor) = copy.to_mut().get_mut(at)
-        {
-            anchor.name_constraints = Some(masked.into());
-        }
-    }
-    copy
-}
-
-/// Verifies the signature of a modified copy over the original certificate.
-#[derive(Debug)]
-struct Restoring<'a> {
-    algorithm: &'static dyn SignatureVerificationAlgorithm,
-    masked: &'a [Masked<'a>],
-}
-
-impl SignatureVerificationAlgorithm for Restoring<'_> {
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let masked = self.masked.iter().find(|masked| to_be_signed(&masked.copy) == Some(message));
-        let message = masked.and_then(|masked| to_be_signed(masked.original)).unwrap_or(message);
-        self.algorithm.verify_signature(key, message, signature)
-    }
-
-    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        self.algorithm.public_key_alg_id()
-    }
-
-    fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        self.algorithm.signature_alg_id()
+impl std::fmt::Debug for Trust {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Trust").field("profile", &self.profile).finish_non_exhaustive()
     }
 }

@@ -14,6 +14,8 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use webpki::{EndEntityCert, RawPublicKeyEntity};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use crate::path::{Certificate, PSS_SCHEMES};
+
 /// Decides which peers are accepted.
 pub trait ExpectedPeer: fmt::Debug + Send + Sync {
     /// Verifies the presented certificates.
@@ -59,6 +61,12 @@ impl<E: ExpectedPeer> PeerVerifier<E> {
         Self { expected, algorithms: portcullis_certs::crypto::provider().signature_verification_algorithms }
     }
 
+    fn schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = self.algorithms.supported_schemes();
+        schemes.extend(PSS_SCHEMES.map(|(scheme, _)| scheme));
+        schemes
+    }
+
     fn verify_tls12(
         &self,
         message: &[u8],
@@ -67,6 +75,9 @@ impl<E: ExpectedPeer> PeerVerifier<E> {
     ) -> Result<HandshakeSignatureValid, Error> {
         if !self.expected.proves_key() {
             return Ok(HandshakeSignatureValid::assertion());
+        }
+        if let Some(result) = verify_with_pss_key(message, certificate, signature) {
+            return result;
         }
         if EndEntityCert::try_from(certificate).is_ok() {
             return verify_tls12_signature(message, certificate, signature, &self.algorithms);
@@ -93,6 +104,9 @@ impl<E: ExpectedPeer> PeerVerifier<E> {
         if !self.expected.proves_key() {
             return Ok(HandshakeSignatureValid::assertion());
         }
+        if let Some(result) = verify_with_pss_key(message, certificate, signature) {
+            return result;
+        }
         if EndEntityCert::try_from(certificate).is_ok() {
             return verify_tls13_signature(message, certificate, signature, &self.algorithms);
         }
@@ -109,6 +123,7 @@ impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        crate::client::note_certificate();
         self.expected.admits(&PresentedChain { leaf, above, now })?;
         self.expected.admits_name(leaf, name)?;
         Ok(ServerCertVerified::assertion())
@@ -133,7 +148,7 @@ impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.schemes()
     }
 }
 
@@ -175,8 +190,20 @@ impl<E: ExpectedClient> ClientCertVerifier for PeerVerifier<E> {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.schemes()
     }
+}
+
+/// `None` for the schemes that rustls knows.
+fn verify_with_pss_key(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+) -> Option<Result<HandshakeSignatureValid, Error>> {
+    let (_, hash) = PSS_SCHEMES.into_iter().find(|(scheme, _)| *scheme == signature.scheme)?;
+    let is_valid = Certificate::parse(certificate)
+        .is_some_and(|it| it.key.has_signed_handshake(hash, message, signature.signature()));
+    Some(is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into()))
 }
 
 /// The public key of a certificate that webpki cannot parse.

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use portcullis_certs::keys::ClientKeys;
+use portcullis_certs::keys::{Algorithm, ClientKeys};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::TlsVersion;
 use rustls::crypto::{CryptoProvider, SupportedKxGroup, aws_lc_rs};
@@ -161,6 +161,7 @@ impl TlsPolicy {
         let mut base = config(provider, &self.versions, verifier)?;
         base.alpn_protocols.clone_from(&self.base.alpn_protocols);
         base.ignore_client_order = self.base.ignore_client_order;
+        base.max_fragment_size = self.base.max_fragment_size;
         base.send_tls13_tickets = self.base.send_tls13_tickets;
         base.ticketer = self.base.ticketer.clone();
         let (versions, tickets) = (self.versions.clone(), self.tickets.clone());
@@ -241,6 +242,15 @@ impl TlsPolicy {
         keys.and(of_suites).on_curves(hello.named_groups())
     }
 
+    /// Whether it has suites for TLS 1.2, but none for a certificate with this key.
+    pub fn lacks_suite_for(&self, key: Algorithm) -> bool {
+        let mut keys = self.base.crypto_provider().cipher_suites.iter().filter_map(|suite| match suite {
+            SupportedCipherSuite::Tls12(suite) => Some(ClientKeys::of_schemes(suite.sign)),
+            SupportedCipherSuite::Tls13(_) => None,
+        });
+        keys.clone().next().is_some() && !keys.any(|keys| keys.accepts(key))
+    }
+
     pub(super) fn shares_cipher_suite(&self, hello: &ClientHello<'_>) -> bool {
         let own = &self.base.crypto_provider().cipher_suites;
         own.iter().any(|suite| hello.cipher_suites().contains(&suite.suite()))
@@ -279,6 +289,8 @@ fn base(
     let mut base = config(Arc::new(provider), versions, clients)?;
     let protocols = settings.use_http2.then_some("h2").into_iter().chain(["http/1.1", "http/1.0"]);
     base.alpn_protocols = protocols.map(Vec::from).collect();
+    // rustls counts the five bytes of the header too.
+    base.max_fragment_size = settings.ssl_buffer_size.map(|size| size.clamp(512, 16 << 10) as usize + 5);
     Ok(base)
 }
 
@@ -365,17 +377,19 @@ fn cipher_suites(wanted: &[String]) -> Result<Vec<SupportedCipherSuite>, TlsPoli
     Ok(suites)
 }
 
-/// OpenSSL's name of a cipher suite: `TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256` is `ECDHE-ECDSA-AES128-GCM-SHA256`.
-/// TLS 1.3 names are the same.
-fn openssl_name(suite: CipherSuite) -> String {
-    let name = format!("{suite:?}");
-    match name.strip_prefix("TLS_") {
-        Some(name) => name
-            .replace("_WITH", "")
-            .replace("AES_", "AES")
-            .replace("CHACHA20_POLY1305_SHA256", "CHACHA20_POLY1305")
-            .replace('_', "-"),
-        None => name.replace("TLS13_", "TLS_"),
+/// OpenSSL's name of a cipher suite; empty for one that is not supported.
+pub(super) fn openssl_name(suite: CipherSuite) -> &'static str {
+    match suite {
+        CipherSuite::TLS13_AES_128_GCM_SHA256 => "TLS_AES_128_GCM_SHA256",
+        CipherSuite::TLS13_AES_256_GCM_SHA384 => "TLS_AES_256_GCM_SHA384",
+        CipherSuite::TLS13_CHACHA20_POLY1305_SHA256 => "TLS_CHACHA20_POLY1305_SHA256",
+        CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 => "ECDHE-ECDSA-AES128-GCM-SHA256",
+        CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384 => "ECDHE-ECDSA-AES256-GCM-SHA384",
+        CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256 => "ECDHE-ECDSA-CHACHA20-POLY1305",
+        CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 => "ECDHE-RSA-AES128-GCM-SHA256",
+        CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 => "ECDHE-RSA-AES256-GCM-SHA384",
+        CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256 => "ECDHE-RSA-CHACHA20-POLY1305",
+        _ => "",
     }
 }
 
@@ -440,7 +454,7 @@ mod tests {
     /// The settings only accept what is in these lists.
     #[test]
     fn the_settings_support_all_suites_and_groups() {
-        for (name, _) in SUITES {
+        for name in SUITES {
             let policy = policy(|s| s.ssl_ciphers = vec![name.into()]).unwrap();
             let suites = &policy.base.crypto_provider().cipher_suites;
             assert_eq!(suites.iter().filter(|suite| suite.tls13().is_none()).count(), 1, "{name}");

@@ -181,6 +181,7 @@ enum Phase {
     /// Clients send no TLS messages after the handshake, so the memory of rustls is released.
     Done {
         resumed: bool,
+        cipher: &'static str,
         chain: Vec<CertificateDer<'static>>,
     },
 }
@@ -303,8 +304,13 @@ impl crypto::Session for Session {
             None if tls.is_handshaking() => None,
             None => {
                 let resumed = tls.handshake_kind() == Some(HandshakeKind::Resumed);
-                self.phase =
-                    Phase::Done { resumed, chain: tls.peer_certificates().unwrap_or_default().to_vec() };
+                let cipher =
+                    tls.negotiated_cipher_suite().map_or("", |it| crate::policy::openssl_name(it.suite()));
+                self.phase = Phase::Done {
+                    resumed,
+                    cipher,
+                    chain: tls.peer_certificates().unwrap_or_default().to_vec(),
+                };
                 None
             }
         }
@@ -315,7 +321,7 @@ impl crypto::Session for Session {
     }
 
     fn handshake_data(&self) -> Option<Box<dyn Any>> {
-        let Phase::Done { resumed, chain } = &self.phase else {
+        let Phase::Done { resumed, cipher, chain } = &self.phase else {
             let pending = || Incomplete { sni: self.selected_name(), cause: None };
             return Some(Box::new(self.failure.clone().unwrap_or_else(pending)));
         };
@@ -334,6 +340,7 @@ impl crypto::Session for Session {
             policy,
             port: TlsPort::Https,
             version: "TLSv1.3",
+            cipher,
             listener,
             client: None,
             client_certificate,

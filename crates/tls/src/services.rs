@@ -3,16 +3,17 @@
 use std::io;
 use std::sync::Arc;
 
+use rustls::DistinguishedName;
 pub use rustls::Error as TlsError;
-use rustls::RootCertStore;
 use rustls::client::ClientConfig;
 use rustls::server::{NoServerSessionStorage, ServerConfig};
-use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
-use super::path::{ListError, PathVerifier, RevocationLists};
-use super::peer_verifier::PeerVerifier;
+use super::client::IssuedBy;
+use super::path::{Profile, Purpose, Trust};
+use super::peer_verifier::{ExpectedClient, ExpectedPeer, PeerVerifier, PresentedChain};
 
 /// Server side of a connection after the handshake.
 pub type ServiceStream = server::TlsStream<TcpStream>;
@@ -50,8 +51,6 @@ pub enum ServiceTlsError {
     Certificate(rustls::Error),
     #[error("no usable root certificate")]
     NoRoot,
-    #[error("revocation list: {0}")]
-    List(#[from] ListError),
 }
 
 impl ServiceTls {
@@ -71,22 +70,21 @@ impl ServiceTls {
     }
 
     /// With optional client authentication: the handshake fails only for certificates that are revoked or do not
-    /// chain to `roots`.
+    /// chain to `trust`.
     ///
     /// # Errors
-    /// The key does not match the chain, or there is no usable root or revocation list.
-    pub fn with_client_auth<'a>(
+    /// The key does not match the chain, or all roots have expired at `now`, in Unix seconds.
+    pub fn with_client_auth(
         (chain, key): ChainAndKey,
         protocol: Protocol,
-        roots: impl IntoIterator<Item = &'a CertificateDer<'static>>,
-        revocations: Vec<CertificateRevocationListDer<'static>>,
+        trust: &Trust,
+        now: u64,
     ) -> Result<Self, ServiceTlsError> {
-        let lists = RevocationLists::new(&revocations, &[])?;
-        let roots = anchors(roots);
-        if roots.is_empty() {
+        let hints = trust.subjects(now);
+        if hints.is_empty() {
             return Err(ServiceTlsError::NoRoot);
         }
-        let verifier = PeerVerifier::new(PathVerifier::new(roots, lists));
+        let verifier = PeerVerifier::new(AnyWorkload { trust: trust.clone(), hints });
         let mut config = ServerConfig::builder_with_provider(portcullis_certs::crypto::provider())
             .with_safe_default_protocol_versions()
             .map_err(ServiceTlsError::Certificate)?
@@ -109,6 +107,24 @@ impl ServiceTls {
     }
 }
 
+#[derive(Debug)]
+struct AnyWorkload {
+    trust: Trust,
+    hints: Vec<DistinguishedName>,
+}
+
+impl ExpectedPeer for AnyWorkload {
+    fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), TlsError> {
+        Ok(self.trust.admits(chain, Purpose::Client).map(drop)?)
+    }
+}
+
+impl ExpectedClient for AnyWorkload {
+    fn authorities(&self) -> &[DistinguishedName] {
+        &self.hints
+    }
+}
+
 /// The verified certificate chain of the client, leaf first.
 pub fn peer_chain(stream: &ServiceStream) -> Option<Arc<[CertificateDer<'static>]>> {
     let chain = stream.get_ref().1.peer_certificates()?;
@@ -128,9 +144,13 @@ impl ServiceClient {
         identity: Option<ChainAndKey>,
         protocol: Protocol,
     ) -> Result<Self, TlsError> {
+        let roots: Vec<_> = roots.into_iter().cloned().collect();
+        let trust = Trust::new(Profile::Edge, &roots, &[[]; 0])
+            .map_err(|error| TlsError::General(error.to_string()))?;
         let builder = ClientConfig::builder_with_provider(portcullis_certs::crypto::provider())
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(anchors(roots));
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(PeerVerifier::new(IssuedBy::new(trust))));
         let mut config = match identity {
             Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
             None => builder.with_no_client_auth(),
@@ -146,10 +166,4 @@ impl ServiceClient {
     pub async fn connect(&self, name: ServerName<'static>, stream: TcpStream) -> io::Result<Connected> {
         self.0.connect(name, stream).await
     }
-}
-
-fn anchors<'a>(roots: impl IntoIterator<Item = &'a CertificateDer<'static>>) -> RootCertStore {
-    let mut store = RootCertStore::empty();
-    store.add_parsable_certificates(roots.into_iter().cloned());
-    store
 }

@@ -11,6 +11,7 @@ use portcullis::ca::csr::PublicKey;
 use portcullis::ca::proto::{IstioCertificateRequest, IstioCertificateResponse};
 use portcullis::testing::eventually;
 use portcullis::testing::recording::{Recording, StreamData};
+use portcullis_tls::path::Purpose;
 use prost::Message;
 
 use super::cluster;
@@ -26,7 +27,7 @@ fn issued(call: &StreamData, roots: &RootBundle) -> Vec<String> {
     let leaf = Certificate::first_from_pem(leaf.as_bytes()).unwrap();
     assert!(RootBundle::from_pem(returned_roots.as_bytes()).unwrap().same_as(roots));
     assert_eq!(leaf.public_key_info, PublicKey::from_csr(request.csr.as_bytes()).unwrap().info());
-    verify(leaf.der(), &[], roots, webpki::KeyUsage::client_auth(), time::OffsetDateTime::now_utc()).unwrap();
+    verify(leaf.der(), &[], roots, Purpose::Client, time::OffsetDateTime::now_utc()).unwrap();
     leaf.uris
 }
 

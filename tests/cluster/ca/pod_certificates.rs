@@ -9,6 +9,7 @@ use portcullis::ca::authority::verify;
 use portcullis::ca::bundle::RootBundle;
 use portcullis::ca::certificate::Certificate;
 use portcullis::testing::{eventually, ports};
+use portcullis_tls::path::Purpose;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -72,7 +73,7 @@ fn roots(plane: &ControlPlane, count: usize) -> RootBundle {
 }
 
 fn trusts(roots: &RootBundle, leaf: &Certificate) -> bool {
-    verify(leaf.der(), &[], roots, webpki::KeyUsage::client_auth(), OffsetDateTime::now_utc()).is_ok()
+    verify(leaf.der(), &[], roots, Purpose::Client, OffsetDateTime::now_utc()).is_ok()
 }
 
 /// Returns what the new phase waits for.

@@ -1,7 +1,10 @@
 //! CAs and revocation lists created with OpenSSL.
 
+use std::process::Command;
+
 use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::eventually;
 
 use super::setup::{A, Edge, SERIAL, ca, client};
 
@@ -33,4 +36,47 @@ fn supports_name_constraints_for_email_addresses() {
         assert_eq!(edge.show(A, &bob).get(A, "/").status, 200);
         assert_eq!(edge.show(A, &eve).get(A, "/").status, 400);
     }
+}
+
+#[test]
+fn a_revoked_intermediate_in_the_bundle_is_reported_and_its_clients_are_logged() {
+    let (root, backend) = (Authority::new("root"), Backend::echo());
+    let issuing = root.intermediate_with_serial("issuing", 0x2a);
+    let lists = root.revocation_list(&[0x2a]) + &issuing.revocation_list(&[]);
+    let authorities = ca("ca", &(issuing.pem() + &root.pem()), Some(&lists));
+    let edge = Edge::before(&backend).manifest(authorities).host(A, &[("secret", "ca")]).start();
+    assert_eq!(edge.show(A, &client(&issuing, "ann")).get(A, "/").status, 400);
+    assert_eq!(edge.reasons(), ["CaUnusable"]);
+    let expected =
+        ["client certificate failed verification", "CN=ann", "CN=issuing", "(serial 2a) is revoked"];
+    eventually("the log", || {
+        edge.gateway.log().lines().any(|line| expected.iter().all(|it| line.contains(it)))
+    });
+}
+
+#[test]
+fn accepts_a_client_with_an_rsa_pss_key_and_the_extensions_of_a_ca() {
+    let (folder, backend) = (tempfile::tempdir().unwrap(), Backend::echo());
+    let create = |name: &str, issuer: &str| {
+        let all = format!(
+            "req -x509 -newkey rsa-pss -nodes -subj /CN={name} -keyout {name}.key -out {name} {issuer}"
+        );
+        assert!(
+            Command::new("openssl")
+                .args(all.split_whitespace())
+                .current_dir(&folder)
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+        [name.to_owned(), format!("{name}.key")]
+            .map(|file| std::fs::read_to_string(folder.path().join(file)).unwrap())
+    };
+    let [root, _] = create("root", "");
+    let [leaf_pem, key_pem] =
+        create("ann", "-CA root -CAkey root.key -addext certificatePolicies=critical,2.999.1");
+    let pair = PemPair { leaf_pem, key_pem, ..client(&Authority::new("unused"), "").without_chain() };
+    let edge = Edge::before(&backend).authorities(&root).host(A, &[("secret", "ca")]).start();
+    assert_eq!(["1.2", "1.3"].map(|version| edge.curl(A, version, "--http1.1", Some(&pair))), [200; 2]);
 }

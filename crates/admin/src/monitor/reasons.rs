@@ -6,6 +6,7 @@ pub fn describe(cause: Cause) -> &'static str {
     match cause {
         Cause::Refusal(reason) => reason.description(),
         Cause::Exchange(failure) => describe_failure(failure),
+        Cause::BackendTls(fault) => fault.description(),
         Cause::Backend => "The backend responded with a server error.",
         Cause::Handshake(cause) => cause.description(),
     }
@@ -34,8 +35,13 @@ fn describe_failure(name: &str) -> &'static str {
         "upstream_timeout" => {
             "The endpoint did not respond within proxy-read-timeout, or the timeouts of the HTTPRoute."
         }
-        _ if name.starts_with("upstream_cert") => "The certificate of the endpoint failed verification.",
-        _ if name.starts_with("upstream_tls") => "TLS to the endpoint failed: check backend-protocol.",
+        "upstream_cert_expired" => "A certificate of the endpoint has expired, or is not valid yet.",
+        "upstream_cert_invalid" => "The certificate of the endpoint failed verification.",
+        "upstream_cert_unknown_ca" => "The certificate of the endpoint is not from a trusted CA.",
+        "upstream_cert_wrong_name" => "The certificate of the endpoint lacks the expected name.",
+        "upstream_tls_protocol" => {
+            "The endpoint does not offer the HTTP version of backend-protocol in its handshake."
+        }
         _ => "The request to the endpoint failed.",
     }
 }

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use portcullis_tls::path::Purpose;
 use time::OffsetDateTime;
 
 use super::*;
@@ -72,7 +73,7 @@ async fn an_account_gets_its_secret() {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     assert_eq!(openssl_verify(&text(chain), &text(roots), NOW), Ok(()));
     let roots = RootBundle::from_pem(roots).unwrap();
-    assert_eq!(verify(leaf.der(), &[], &roots, webpki::KeyUsage::server_auth(), NOW), Ok(()));
+    assert_eq!(verify(leaf.der(), &[], &roots, Purpose::Server, NOW), Ok(()));
 }
 
 #[tokio::test]

@@ -96,7 +96,10 @@ async fn a_certificate_renews_its_own_identity_only() {
     let credentials = Credentials { certificate: Some(Ok(&certificate)), ..Credentials::default() };
     let caller = authenticators(None).authenticate(credentials, NOW).await.unwrap();
     assert_eq!(caller.id, *web().id());
-    let error = ClientCertificateError::Chain(webpki::Error::UnknownIssuer);
+    let error = ClientCertificateError::Chain(portcullis_tls::path::Refusal::about(
+        portcullis_tls::path::ChainError::UnknownIssuer,
+        &[],
+    ));
     let refused = Credentials { certificate: Some(Err(&error)), ..Credentials::default() };
     let refused = authenticators(None).authenticate(refused, NOW).await;
     assert_eq!(refused, Err(AuthnError::Certificate(error.clone())));

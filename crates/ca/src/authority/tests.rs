@@ -90,7 +90,7 @@ async fn ca_24_certificates_are_valid_120_seconds_before_issuance() {
     // Accepted by peers whose clock is up to two minutes behind.
     let at = |offset: i64| {
         let at = NOW + time::Duration::seconds(offset);
-        verify(leaf.der(), &[], authority.roots(), KeyUsage::client_auth(), at).is_ok()
+        verify(leaf.der(), &[], authority.roots(), Purpose::Client, at).is_ok()
     };
     assert!(at(-60));
     assert!(!at(-180));

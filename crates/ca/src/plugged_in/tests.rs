@@ -236,7 +236,7 @@ fn a_ca_with_name_constraints_is_accepted() {
             authority.verify_client(&authority.chain_der(leaf), NOW).map(drop)
         };
         assert_eq!(verify("cluster.local"), Ok(()));
-        assert_eq!(verify("other.example"), Err(webpki::Error::NameConstraintViolation.into()));
+        assert!(verify("other.example").unwrap_err().to_string().contains("do not permit"));
     }
 }
 

@@ -12,6 +12,7 @@
 
 use std::time::Duration;
 
+use portcullis_tls::path::Purpose;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -226,7 +227,7 @@ fn is_signed_by(secret: &RawSecret, root: &Certificate, now: OffsetDateTime) -> 
     let Ok(chain) = Certificate::from_pem(secret.bytes(key)) else { return false };
     let Some((leaf, rest)) = chain.split_first() else { return false };
     let bundle = RootBundle::new([root.clone()]);
-    crate::authority::verify(leaf.der(), rest, &bundle, webpki::KeyUsage::server_auth(), now).is_ok()
+    crate::authority::verify(leaf.der(), rest, &bundle, Purpose::Server, now).is_ok()
 }
 
 #[cfg(test)]

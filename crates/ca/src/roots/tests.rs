@@ -3,6 +3,7 @@ use crate::authority::verify;
 use crate::fixtures::{HOUR, NOW, hours, issue, openssl_text, openssl_verify, self_signed, start_twenty};
 use crate::store::SecretBytes;
 use crate::store::memory::MemoryStore;
+use portcullis_tls::path::Purpose;
 
 fn options() -> RootOptions {
     RootOptions::default()
@@ -26,10 +27,10 @@ fn put(store: &MemoryStore, key: &str, text: &str) {
 fn verifies(signer: &SelfSignedRoot, trusting: &SelfSignedRoot, now: OffsetDateTime) -> bool {
     let issued = issue(&signer.authority, HOUR / 4, now);
     let roots = trusting.authority.roots();
-    let by_webpki = verify(&issued.leaf, &[], roots, webpki::KeyUsage::client_auth(), now).is_ok();
+    let by_gateway = verify(&issued.leaf, &[], roots, Purpose::Client, now).is_ok();
     let by_openssl = openssl_verify(&signer.authority.chain_pem(&issued.leaf), &roots.to_pem(), now).is_ok();
-    assert_eq!(by_webpki, by_openssl);
-    by_webpki
+    assert_eq!(by_gateway, by_openssl);
+    by_gateway
 }
 
 #[tokio::test]

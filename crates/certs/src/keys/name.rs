@@ -8,16 +8,20 @@ use super::sha256;
 /// Equal for names that differ only in string types, case, insignificant spaces, or the order within a relative
 /// distinguished name. Unicode is not normalized, which OpenSSL does not do either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NameId([u8; 32]);
+pub struct NameId([u8; 32]);
 
 impl NameId {
     pub fn of(name: &X509Name<'_>) -> Self {
-        let parts = name.iter_rdn().map(|part| {
+        Self(sha256([Self::parts(name).collect::<Vec<_>>().as_flattened()].into_iter()))
+    }
+
+    /// A digest for each relative distinguished name.
+    pub fn parts(name: &X509Name<'_>) -> impl Iterator<Item = [u8; 32]> {
+        name.iter_rdn().map(|part| {
             let mut attributes: Vec<_> = part.iter().map(attribute).collect();
             attributes.sort_unstable();
             sha256([attributes.as_flattened()].into_iter())
-        });
-        Self(sha256([parts.collect::<Vec<_>>().as_flattened()].into_iter()))
+        })
     }
 
     pub fn short(self) -> u64 {

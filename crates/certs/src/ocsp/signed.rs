@@ -2,8 +2,8 @@
 //!
 //! Signatures are verified over the received bytes, because decoding and encoding again could change them.
 
-use rustls_pki_types::{CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer};
-use webpki::{EndEntityCert, RawPublicKeyEntity};
+use rustls_pki_types::{CertificateDer, SignatureVerificationAlgorithm};
+use webpki::EndEntityCert;
 use x509_cert::der::asn1::{AnyRef, BitStringRef};
 use x509_cert::der::{self, Decode, Reader, SliceReader, Tag};
 
@@ -12,8 +12,8 @@ pub struct Signed<'a> {
     /// The signed element, including its header.
     pub message: &'a [u8],
     /// Contents of the AlgorithmIdentifier, for comparison with those of webpki.
-    algorithm: &'a [u8],
-    signature: &'a [u8],
+    pub algorithm: &'a [u8],
+    pub signature: &'a [u8],
     /// The bytes after the signature: `certs [0]` in an OCSP response, otherwise empty.
     pub rest: &'a [u8],
 }
@@ -45,11 +45,6 @@ impl<'a> Signed<'a> {
     pub fn verify(&self, signer: &CertificateDer<'_>) -> Result<(), SignatureFault> {
         let signer = EndEntityCert::try_from(signer).map_err(|_| SignatureFault::BadSigner)?;
         self.verify_by(|algorithm| signer.verify_signature(algorithm, self.message, self.signature))
-    }
-
-    pub fn verify_with_key(&self, key: &SubjectPublicKeyInfoDer<'_>) -> Result<(), SignatureFault> {
-        let key = RawPublicKeyEntity::try_from(key).map_err(|_| SignatureFault::BadSigner)?;
-        self.verify_by(|algorithm| key.verify_signature(algorithm, self.message, self.signature))
     }
 
     fn verify_by(

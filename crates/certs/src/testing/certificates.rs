@@ -62,7 +62,14 @@ impl Authority {
 
     /// Returns a CRL in PEM.
     pub fn revocation_list(&self, serials: &[u64]) -> String {
+        let now = OffsetDateTime::now_utc().unix_timestamp();
+        self.revocation_list_valid(serials, now - 3600, now + 24 * 3600)
+    }
+
+    /// The times are in Unix seconds.
+    pub fn revocation_list_valid(&self, serials: &[u64], this_update: i64, next_update: i64) -> String {
         let now = OffsetDateTime::now_utc();
+        let time = |seconds| OffsetDateTime::from_unix_timestamp(seconds).expect("a time");
         let revoked = serials.iter().map(|serial| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
             revocation_time: now,
@@ -70,8 +77,8 @@ impl Authority {
             invalidity_date: None,
         });
         let params = CertificateRevocationListParams {
-            this_update: now - Duration::hours(1),
-            next_update: now + Duration::days(1),
+            this_update: time(this_update),
+            next_update: time(next_update),
             crl_number: SerialNumber::from(1),
             issuing_distribution_point: None,
             revoked_certs: revoked.collect(),

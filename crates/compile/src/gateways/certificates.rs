@@ -148,9 +148,12 @@ pub(super) fn authorities(
             return Err(GatewayProblem::new(INVALID_CA, message));
         };
         let message = || format!("{kind} {name} is missing or has no valid certificate in {field}.");
+        if let Err(error) = store.list_urls(&(kind, name.clone())) {
+            return Err(GatewayProblem::new(INVALID_CA, format!("In {kind} {name}: {error}.")));
+        }
         pem.filter(|pem| parse(pem).is_some()).ok_or_else(|| GatewayProblem::new(INVALID_CA, message()))
     };
-    let (mut all, mut resolved) = (String::new(), Ok(()));
+    let (mut all, mut objects, mut resolved) = (String::new(), Vec::new(), Ok(()));
     if references.len() > MAX_BUNDLES {
         let problem = GatewayProblem::new(
             INVALID_CA,
@@ -160,11 +163,14 @@ pub(super) fn authorities(
     }
     for reference in references {
         match read(reference) {
-            Ok(pem) => all.extend([pem, "\n"]),
+            Ok(pem) => {
+                all.extend([pem, "\n"]);
+                objects.push((reference.authority_kind(), reference.name.clone()));
+            }
             Err(problem) => resolved = Err(problem),
         }
     }
-    if let Some(authorities) = parse(&all) {
+    if let Some(authorities) = parse(&all).and_then(|own| store.with_downloads(&own, objects).ok()) {
         return (Ok(authorities), resolved);
     }
     let problem =

@@ -23,6 +23,7 @@ use super::listener_id::ListenerId;
 use crate::certificates::gate::{RECHECK, is_issued};
 use crate::certificates::leftovers::AWAITING;
 use crate::certificates::{Gate, compile_reference, date};
+use crate::cipher_suites;
 
 const REASON: &str = "InvalidCertificateRef";
 
@@ -86,6 +87,8 @@ impl<'a> ListenerCertificates<'a> {
         };
         self.keep_leftovers(id, spec, &before, &mut result);
         result.diagnostics.extend(report_other_name(id, &spec.host, &result.served));
+        let served = result.served.iter().map(|it| it.first());
+        result.diagnostics.extend(cipher_suites::diagnose(&self.snapshot.tls, &spec.host, served));
         result.served.sort_by_key(|it| !it.first().certificate.pair.is_accepted_at(self.gate.now));
         let is_settled = |it: &Arc<HostCertificates>| it.first().hold.is_none() && it.awaited().is_empty();
         if matches!(&*result.served, [only] if is_settled(only)) {

@@ -172,7 +172,7 @@ fn revocation_lists_of_the_mesh_ca_are_used() {
     let settings = Settings { mesh_port: Some(0), ..Settings::default() };
     let mut world = World::with(settings, [map("istio-ca-root-cert", "root-cert.pem", &authority.pem())]);
     let revokes = |world: &World| {
-        let pem = authority.leaf(&["web.test"]).serial(7).issue().leaf_pem;
+        let pem = authority.leaf(&["web.test"]).serial(7).for_clients().issue().leaf_pem;
         let leaf = rustls_pki_types::CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let id = portcullis_tls::spiffe::SpiffeId::parse("spiffe://cluster.local/ns/a/sa/b").unwrap();
         let trust = world.compiled.snapshot.trust.as_ref().unwrap();

@@ -26,6 +26,7 @@ impl Control {
                         | Event::StapleGone(_)
                         | Event::Revocation(..)
                         | Event::Intermediates(..)
+                        | Event::Download(..)
                 )
             };
             self.handover.changes.dynamic += batch.events.iter().filter(objects).count() as u64;
@@ -53,6 +54,10 @@ impl Control {
             Event::Revocation(leaf, Some(status)) => {
                 self.handover.successor_state.record_crl_status(*leaf, status);
                 self.issuers.replace_if_revoked(*leaf, Verdict::of(None, Some(status)));
+            }
+            Event::Download(key, download) => {
+                let list = download.as_ref().and_then(|it| it.list.as_ref());
+                self.handover.successor_state.record_list(key, list, &self.settings);
             }
             _ => {}
         }
@@ -142,6 +147,12 @@ impl Control {
             }
             self.stapler.follow(&self.compiled.staple_demand);
             self.revocation.follow(&self.compiled.revocation_demand);
+            if first || !self.compiled.wanted_lists.ptr_eq(&before.wanted_lists) {
+                self.revocation
+                    .follow_lists(&self.compiled.wanted_lists, &self.store)
+                    .into_iter()
+                    .for_each(|it| self.take(it));
+            }
         }
         if let Some(Cluster { outbox, .. }) = &self.cluster {
             let (policies, gateways) = (self.compiled.policies(), self.compiled.gateway_assessments());

@@ -1,15 +1,18 @@
-//! Interface to the checks with CRLs and ARI, and to the downloads of issuers: sends them settings, certificates and the
+//! Interface to the checks with CRLs and ARI, and to the downloads of issuers and lists: sends them settings, certificates and the
 //! failures of OCSP.
 
 use std::collections::HashMap;
 
 use portcullis_certs::ocsp::{OcspState, OcspStatus};
 use portcullis_certs::revocation::CrlAnswer;
+use portcullis_compile::bundles::WantedLists;
 use portcullis_compile::staples::Demand;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_sources::chain_completion::ChainCompletion;
+use portcullis_sources::list_downloads::ListDownloads;
 use portcullis_sources::revocation::{Environment, Options, RevocationMetrics, Update, run};
+use portcullis_store::{Event, Store};
 use tokio::sync::mpsc;
 
 use super::stapler::ocsp_settings;
@@ -19,6 +22,7 @@ pub(super) struct RevocationChecks {
     pub metrics: RevocationMetrics,
     pub updates: mpsc::UnboundedSender<Update>,
     completion: Option<ChainCompletion>,
+    lists: Option<ListDownloads>,
     /// `None` after the start.
     inbox: Option<mpsc::UnboundedReceiver<Update>>,
 }
@@ -33,6 +37,7 @@ impl RevocationChecks {
             metrics: RevocationMetrics::default(),
             updates,
             completion: None,
+            lists: None,
             inbox: Some(inbox),
         };
         checks.send(Update::Revoked(revoked));
@@ -44,6 +49,7 @@ impl RevocationChecks {
         self.completion = settings
             .enable_ssl_chain_completion
             .then(|| ChainCompletion::new(ocsp_settings(settings), batches.clone()));
+        self.lists = Some(ListDownloads::new(ocsp_settings(settings), batches.clone()));
         let environment = Environment::system(self.metrics.clone());
         tokio::task::spawn_local(run(environment, self.options.clone(), inbox, batches));
     }
@@ -54,6 +60,13 @@ impl RevocationChecks {
         demand.dropped.iter().for_each(|leaf| self.send(Update::Remove(*leaf)));
     }
 
+    /// Returns the events that remove other lists from `store`.
+    pub fn follow_lists(&mut self, wanted: &WantedLists, store: &Store) -> Vec<Event> {
+        let all =
+            wanted.values().flat_map(|it| it.keys.iter().map(|key| (key.clone(), it.authorities.clone())));
+        self.lists.as_mut().map(|lists| lists.follow(all.collect(), store)).unwrap_or_default()
+    }
+
     pub fn follow_ocsp(&self, status: &OcspStatus) {
         let fails = matches!(status.state, OcspState::Error | OcspState::Unknown);
         self.send(Update::OcspFails(status.fingerprint, fails));
@@ -61,6 +74,7 @@ impl RevocationChecks {
 
     pub fn set(&mut self, settings: &Settings) {
         self.completion.iter().for_each(|it| it.set(ocsp_settings(settings)));
+        self.lists.iter().for_each(|it| it.set(ocsp_settings(settings)));
         let options = Options::new(settings, ocsp_settings(settings));
         if options != self.options {
             self.options = options;

@@ -1,6 +1,6 @@
 //! State that only this generation has and the next one needs: last good certificates, OCSP responses that a
 //! certificate is revoked or unknown (the cache of a responder may still have an older "good"), revocations in
-//! CRLs, and last good manifests.
+//! CRLs, downloaded CRLs, and last good manifests.
 //!
 //! The supervisor gets each change at once, so the state survives a crash.
 
@@ -16,10 +16,13 @@ use portcullis_compile::Compiled;
 use portcullis_settings::Settings;
 use portcullis_sources::LastGood;
 use portcullis_store::Store;
+use portcullis_store::list_downloads::ListKey;
+use portcullis_tls::path::RevocationList;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::gate_state::{GateState, SavedBinding, SavedMemory};
+use super::kept_lists::{KeptLists, SavedList};
 use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::FromGeneration;
@@ -30,6 +33,7 @@ const MAX_WITHDRAWALS: usize = 10_000;
 #[derive(Default)]
 pub(super) struct SuccessorState {
     gate: GateState,
+    lists: KeptLists,
     /// By the SHA-256 digest of the certificate.
     withdrawals: BTreeMap<[u8; 32], Withdrawal>,
     revocations: BTreeMap<[u8; 32], CrlAnswer>,
@@ -56,6 +60,8 @@ struct Entry {
     gateway: Option<SavedBinding>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     memory: Option<SavedMemory>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    list: Option<SavedList>,
 }
 
 /// A manifest in its last valid version.
@@ -76,13 +82,17 @@ struct Withdrawn {
 impl SuccessorState {
     /// Returns the state of the previous generation, otherwise what the last run left in the state directory.
     pub fn from_predecessor(link: &Link, settings: &Settings) -> Self {
-        let Some(serialized) = link.inherited_state() else {
-            return Self { gate: GateState::load(settings), ..Self::default() };
+        let mut state = match link.inherited_state() {
+            None => Self { gate: GateState::load(settings), ..Self::default() },
+            Some(serialized) => {
+                serialized.read().ok().and_then(|text| Self::from_json(&text)).unwrap_or_else(|| {
+                    tracing::warn!("cannot read the certificates of the previous generation");
+                    Self::default()
+                })
+            }
         };
-        serialized.read().ok().and_then(|text| Self::from_json(&text)).unwrap_or_else(|| {
-            tracing::warn!("cannot read the certificates of the previous generation");
-            Self::default()
-        })
+        state.lists.load(settings);
+        state
     }
 
     fn from_json(text: &[u8]) -> Option<Self> {
@@ -94,6 +104,7 @@ impl SuccessorState {
             state.withdrawals.extend(entry.withdrawn.map(|it| (it.fingerprint, it.withdrawal)));
             state.revocations.extend(entry.revoked);
             entry.memory.into_iter().for_each(|memory| state.gate.restore_memory(memory));
+            entry.list.into_iter().for_each(|list| state.lists.restore(list));
             match entry.gateway {
                 Some(saved) => state.gate.restore(
                     SavedBinding { listener: saved.listener.or(Some(String::new())), ..saved },
@@ -149,6 +160,14 @@ impl SuccessorState {
         self.manifests = manifests;
     }
 
+    pub fn lists(&self) -> &KeptLists {
+        &self.lists
+    }
+
+    pub fn record_list(&mut self, key: &ListKey, list: Option<&Arc<RevocationList>>, settings: &Settings) {
+        self.is_sent &= !self.lists.set(key, list, settings);
+    }
+
     pub fn gate(&self) -> &GateState {
         &self.gate
     }
@@ -192,6 +211,7 @@ impl SuccessorState {
             }))
             .chain(self.revocations().map(|revoked| Entry { revoked: Some(revoked), ..Entry::default() }))
             .chain(self.manifests.iter().filter_map(Entry::of_manifest))
+            .chain(self.lists.unstored().map(|list| Entry { list: Some(list), ..Entry::default() }))
             .chain([Entry { memory: Some(self.gate.memory()), ..Entry::default() }])
             .collect();
         Ok(Zeroizing::new(serde_json::to_vec(&entries)?))

@@ -17,6 +17,7 @@ mod policies;
 mod report;
 mod served;
 mod settings;
+mod tls;
 mod unread;
 mod verdict;
 
@@ -43,7 +44,8 @@ use report::Report;
 
 /// Report what changes for the Ingresses of ingress-nginx
 ///
-/// Exits with 1 if an Ingress or a setting is refused, or if a part of the input cannot be read. With --to, exits with 1
+/// Exits with 1 if an Ingress or a setting is refused, if a handshake with a backend fails, or if a part of the input
+/// cannot be read. With --to, exits with 1
 /// if a host is not converted, or if the conversion causes an error.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -74,6 +76,8 @@ pub struct MigrateArgs {
     /// Output format
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
+    #[command(flatten)]
+    tls: tls::TlsArgs,
     #[command(flatten)]
     convert: gateway_api::ConvertArgs,
 }
@@ -118,8 +122,10 @@ impl MigrateArgs {
         }
         let Installation { controller, mut differences, .. } = installation;
         differences.extend(settings::of_objects(&examined));
+        differences.extend(tls::of_groups(&controller));
+        let peers = runtime.block_on(self.tls.run(&examined.compiled.snapshot))?;
         let verdicts = Judge::new(&examined, &controller, &differences).all();
-        let report = Report::new(verdicts, differences, unread, unenforced);
+        let report = Report { peers, ..Report::new(verdicts, differences, unread, unenforced) };
         let text = match self.output {
             Output::Text => report.to_text(colors()),
             Output::Markdown => Text::document(&report.to_markdown()),

@@ -145,6 +145,7 @@ impl Journal {
             },
             forwarded_for: custom.forwarded_for.as_ref().map(|text| texts.get(text)),
             tls_version: custom.tls_version,
+            tls_cipher: custom.tls_cipher,
             sni: custom.sni.as_ref().map_or("", HostName::as_str),
         });
         let entry = AccessLogEntry {

@@ -90,6 +90,7 @@ pub(super) struct CustomFields {
     pub original_length: Option<u64>,
     pub forwarded_for: Option<Text>,
     pub tls_version: &'static str,
+    pub tls_cipher: &'static str,
     /// Server name that the client requested.
     pub sni: Option<HostName>,
 }

@@ -111,7 +111,8 @@ impl Record {
     /// Records the TLS version and the requested server name, if the log has them.
     pub fn set_tls(&mut self, identity: &ServedIdentity) {
         if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_mut()) {
-            (fields.tls_version, fields.sni) = (identity.version, identity.sni.clone());
+            (fields.tls_version, fields.tls_cipher) = (identity.version, identity.cipher);
+            fields.sni = identity.sni.clone();
         }
     }
 

@@ -11,7 +11,7 @@ use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::clusters::Endpoint;
 use portcullis_snapshot::endpoint_host::EndpointHost;
 use portcullis_snapshot::policies;
-use portcullis_tls::client::Alpn;
+use portcullis_tls::client::{Alpn, SecuredStream};
 use tokio::net::TcpStream;
 
 use super::error::{FailureReason, Retry, UpstreamError};
@@ -77,7 +77,7 @@ impl Connector {
             PoolProtocol::Opaque => Alpn::None,
         };
         let tls = identity.tls.connect(tcp, &identity.server_name, address.ip(), alpn).await;
-        tls.map(|tls| BackendStream::Tls(Box::new(tls)))
+        tls.map(|tls| BackendStream::Tls(Box::new(SecuredStream::new(tls))))
             .map_err(|error| UpstreamError::from(error).retry(Retry::Safe))
     }
 

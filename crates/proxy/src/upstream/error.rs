@@ -4,10 +4,11 @@ use std::error::Error;
 use std::{fmt, io};
 
 use http::StatusCode;
+use portcullis_base::backend_tls_fault::TlsFault;
 use portcullis_snapshot::address_rule::Reserved;
 use portcullis_snapshot::policies;
-use portcullis_telemetry::reasons::Reason;
-use portcullis_tls::client::ClientTlsError;
+use portcullis_telemetry::reasons::{Cause, Reason};
+use portcullis_tls::client::{ClientTlsError, fault_in};
 use rustix::io::Errno;
 
 use crate::exchange::body_error::RequestBodyError;
@@ -32,8 +33,21 @@ impl UpstreamError {
     }
 
     pub fn caused_by(mut self, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        self.source = Some(source.into());
+        let source = source.into();
+        if matches!(self.reason, FailureReason::Closed | FailureReason::SendFailed | FailureReason::Http2) {
+            self.reason = fault_in(&*source).map_or(self.reason, FailureReason::TlsFailed);
+        }
+        self.source = Some(source);
         self
+    }
+
+    /// For the list of recent errors.
+    pub fn cause(&self) -> Cause {
+        if let FailureReason::TlsFailed(fault) = self.reason {
+            Cause::BackendTls(fault)
+        } else {
+            Cause::Exchange(self.name())
+        }
     }
 
     /// Response status, if the response has not started. Errors of the request body determine it first.
@@ -153,7 +167,7 @@ impl From<ClientTlsError> for UpstreamError {
             ClientTlsError::Expired => FailureReason::CertExpired,
             ClientTlsError::Certificate(_) => FailureReason::CertInvalid,
             ClientTlsError::Protocol => FailureReason::TlsProtocol,
-            ClientTlsError::Handshake(_) => FailureReason::TlsFailed,
+            ClientTlsError::Handshake(fault, _) => FailureReason::TlsFailed(fault),
         };
         Self::new(reason).caused_by(error)
     }
@@ -192,7 +206,7 @@ pub enum FailureReason {
     ConnectRefused,
     ConnectFailed,
     ConnectTimeout,
-    TlsFailed,
+    TlsFailed(TlsFault),
     /// The node proxy of the workload rejected the tunnel.
     TunnelRefused,
     /// TLS succeeded, but the backend does not support the protocol from `backend-protocol`.
@@ -242,7 +256,7 @@ impl FailureReason {
             Self::ConnectRefused => "upstream_connect_refused",
             Self::ConnectFailed => "upstream_connect_failed",
             Self::ConnectTimeout => "upstream_connect_timeout",
-            Self::TlsFailed => "upstream_tls_failed",
+            Self::TlsFailed(_) => "upstream_tls_failed",
             Self::TunnelRefused => "upstream_tunnel_refused",
             Self::TlsProtocol => "upstream_tls_protocol",
             Self::CertUnknownCa => "upstream_cert_unknown_ca",
@@ -286,7 +300,7 @@ impl FailureReason {
             | Self::ConnectRefused
             | Self::ConnectFailed
             | Self::ConnectTimeout => Phase::Connect,
-            Self::TlsFailed
+            Self::TlsFailed(_)
             | Self::TunnelRefused
             | Self::TlsProtocol
             | Self::CertUnknownCa

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use portcullis_net::relay::RelayStream;
 use portcullis_net::send_queue::{self, SendQueue, UNTRACKED};
-use portcullis_tls::client::BackendTlsStream;
+use portcullis_tls::client::SecuredStream;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -19,7 +19,7 @@ use super::tunnel::BackendTunnel;
 
 pub enum BackendStream {
     Tcp(TcpStream),
-    Tls(Box<BackendTlsStream>),
+    Tls(Box<SecuredStream>),
     Unix(UnixStream),
     /// HBONE tunnel.
     Tunnel(Box<BackendTunnel>),
@@ -40,7 +40,7 @@ impl BackendStream {
     pub fn time_left(&self, timeout: Duration) -> Duration {
         match self {
             Self::Tcp(tcp) => send_queue::time_left(tcp, timeout),
-            Self::Tls(tls) => send_queue::time_left(tls.get_ref().0, timeout),
+            Self::Tls(secured) => send_queue::time_left(secured.tls.get_ref().0, timeout),
             Self::Unix(_) => Duration::ZERO,
             Self::Tunnel(tunnel) => tunnel.time_left(timeout),
         }
@@ -70,7 +70,7 @@ impl BackendStream {
         }
         let socket = match &*self {
             Self::Tcp(tcp) => tcp.as_fd(),
-            Self::Tls(tls) => tls.get_ref().0.as_fd(),
+            Self::Tls(secured) => secured.tls.get_ref().0.as_fd(),
             Self::Unix(unix) => unix.as_fd(),
             // Its socket is shared with others.
             Self::Tunnel(_) => return true,
@@ -98,7 +98,7 @@ impl RelayStream for BackendStream {
     fn socket(&self) -> Option<&TcpStream> {
         match self {
             Self::Tcp(tcp) => Some(tcp),
-            Self::Tls(tls) => Some(tls.get_ref().0),
+            Self::Tls(secured) => Some(secured.tls.get_ref().0),
             Self::Unix(_) | Self::Tunnel(_) => None,
         }
     }
@@ -112,7 +112,7 @@ impl AsyncRead for BackendStream {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_read(cx, buffer),
-            Self::Tls(tls) => Pin::new(tls).poll_read(cx, buffer),
+            Self::Tls(secured) => Pin::new(secured).poll_read(cx, buffer),
             Self::Unix(unix) => Pin::new(unix).poll_read(cx, buffer),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_read(cx, buffer),
         }
@@ -123,7 +123,7 @@ impl AsyncWrite for BackendStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_write(cx, data),
-            Self::Tls(tls) => Pin::new(tls).poll_write(cx, data),
+            Self::Tls(secured) => Pin::new(&mut secured.tls).poll_write(cx, data),
             Self::Unix(unix) => Pin::new(unix).poll_write(cx, data),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_write(cx, data),
         }
@@ -136,7 +136,7 @@ impl AsyncWrite for BackendStream {
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_write_vectored(cx, slices),
-            Self::Tls(tls) => Pin::new(tls).poll_write_vectored(cx, slices),
+            Self::Tls(secured) => Pin::new(&mut secured.tls).poll_write_vectored(cx, slices),
             Self::Unix(unix) => Pin::new(unix).poll_write_vectored(cx, slices),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_write_vectored(cx, slices),
         }
@@ -150,7 +150,7 @@ impl AsyncWrite for BackendStream {
         match self.get_mut() {
             // Plain sockets have no write buffer.
             Self::Tcp(_) | Self::Unix(_) => Poll::Ready(Ok(())),
-            Self::Tls(tls) => Pin::new(tls).poll_flush(cx),
+            Self::Tls(secured) => Pin::new(&mut secured.tls).poll_flush(cx),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_flush(cx),
         }
     }
@@ -158,7 +158,7 @@ impl AsyncWrite for BackendStream {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Tcp(tcp) => Pin::new(tcp).poll_shutdown(cx),
-            Self::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
+            Self::Tls(secured) => Pin::new(&mut secured.tls).poll_shutdown(cx),
             Self::Unix(unix) => Pin::new(unix).poll_shutdown(cx),
             Self::Tunnel(tunnel) => Pin::new(tunnel).poll_shutdown(cx),
         }

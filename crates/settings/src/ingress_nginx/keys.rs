@@ -127,7 +127,6 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("relative-redirects", Unsupported("", ANNOTATION)),
     ("reuse-port", NotNeeded("workers always have separate sockets")),
     ("server-name-hash-*", NotNeeded(NGINX)),
-    ("ssl-buffer-size", NotNeeded("the record size is adjusted automatically")),
     ("ssl-dh-param", NotNeeded("finite-field Diffie-Hellman is not supported")),
     ("ssl-early-data", NotNeeded("early data is never accepted, because it can be replayed")),
     ("ssl-prefer-server-ciphers", NotNeeded("the order of the server always applies")),

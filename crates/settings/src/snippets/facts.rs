@@ -27,6 +27,7 @@ pub enum ConnectionFact {
     ProxyProtocolAddress,
     ServerPort,
     TlsVersion,
+    TlsCipher,
     TlsServerName,
     ClientVerify,
     ClientSubject,
@@ -52,6 +53,7 @@ impl ConnectionFact {
                 Self::ServerPort
             }
             "ssl_protocol" => Self::TlsVersion,
+            "ssl_cipher" => Self::TlsCipher,
             "ssl_server_name" => Self::TlsServerName,
             "ssl_client_verify" => Self::ClientVerify,
             "ssl_client_s_dn" => Self::ClientSubject,

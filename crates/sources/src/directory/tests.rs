@@ -73,7 +73,7 @@ impl Fixture {
                 Event::Delete(kind, name) => format!("delete {kind} {name}"),
                 Event::Close(object) => format!("close {} {}", object.kind(), object.metadata().name),
                 Event::File(_) => continue,
-                Event::Intermediates(..) => "intermediates".into(),
+                Event::Intermediates(..) | Event::Download(..) => "certificates".into(),
                 Event::Staple(_) | Event::StapleGone(_) | Event::Revocation(..) | Event::Listening(..) => {
                     unreachable!("not from a folder")
                 }

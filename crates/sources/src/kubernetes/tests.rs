@@ -78,6 +78,7 @@ fn copy(event: &Event) -> Event {
         Event::Staple(status) => Event::Staple(status.clone()),
         Event::StapleGone(leaf) => Event::StapleGone(*leaf),
         Event::Revocation(leaf, status) => Event::Revocation(*leaf, status.clone()),
+        Event::Download(key, download) => Event::Download(key.clone(), download.clone()),
         Event::Intermediates(namespace, all) => Event::Intermediates(namespace.clone(), all.clone()),
         Event::File(file) => Event::File(file.clone()),
         Event::Listening(address, outcome) => Event::Listening(*address, outcome.clone()),

@@ -35,7 +35,7 @@ const ERROR_PAGE: Reader<Location> = Reader {
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Requires a client certificate for the hosts of the Ingress, issued by a CA in `ca.crt` of this Secret. If the
-    /// Secret also has a `ca.crl`, it must contain a valid revocation list for every CA in the chain. Requests
+    /// Secret also has [revocation lists](client-certificates.md#revocation), every issuer needs a current one. Requests
     /// without a valid certificate get 400. Backends receive the result in `ssl-client-verify`,
     /// `ssl-client-subject-dn` and `ssl-client-issuer-dn`. It applies to all routes of the host, including those of
     /// other Ingresses; if several Ingresses set it, the oldest one applies. If the Secret is missing or has no
@@ -49,7 +49,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// certificate.
     "auth-tls-verify-client": VERIFY => |stated, verify| stated.host.client_certificates.verify = Some(verify),
         Ignored, "`on` if `auth-tls-secret` is set", "optional", Guard;
-    /// Maximum number of intermediate certificates in the chain of a client, up to 6.
+    /// Maximum number of intermediate certificates in the chain of a client, up to 10. Those in `ca.crt` do not count.
     "auth-tls-verify-depth": DEPTH => |stated, depth| stated.host.client_certificates.depth = Some(depth),
         Ignored, "`1`", "2";
     /// Allows only clients whose subject matches; others get 403. The pattern can match any part of the subject, such

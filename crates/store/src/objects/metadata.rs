@@ -9,8 +9,8 @@ use super::field::quoted;
 use super::secret::ACCEPT;
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
 use crate::annotations::may_restrict;
-use crate::guard_annotations;
 use crate::near_misses::words::nearest;
+use crate::{guard_annotations, list_downloads};
 
 /// A copy of the whole object, which only `kubectl apply` reads.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -45,7 +45,7 @@ impl Metadata {
             labels: decode_map(&metadata, "labels", diagnostics),
             // kubectl stores a copy of a Secret in an annotation, including the private key.
             annotations: match kind {
-                Kind::Secret => acceptance(&metadata, diagnostics),
+                Kind::Secret => of_secret(&metadata, diagnostics),
                 _ => {
                     let all = decode_map(&metadata, "annotations", diagnostics).into_iter();
                     all.chain(structured_annotations(&metadata))
@@ -57,12 +57,14 @@ impl Metadata {
     }
 }
 
-/// The only annotation of a Secret that is read.
-fn acceptance(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<String, String> {
+/// The only annotations of a Secret that are read.
+fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<String, String> {
     let mut read = BTreeMap::new();
     let Some(all) = metadata.get("annotations") else { return read };
     for (key, field) in all.entries(&mut Diagnostics::new()) {
-        if key != ACCEPT {
+        if list_downloads::is_meant(key) {
+            read.insert(key.to_owned(), field.text(diagnostics).unwrap_or_default().to_owned());
+        } else if key != ACCEPT {
             if nearest(key, [ACCEPT]).is_some() {
                 diagnostics.warning(
                     &field,

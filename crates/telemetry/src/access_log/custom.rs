@@ -34,6 +34,7 @@ pub struct Details<'a> {
     pub service: Option<(&'a str, &'a ServicePortRef)>,
     pub forwarded_for: Option<&'a [u8]>,
     pub tls_version: &'a str,
+    pub tls_cipher: &'a str,
     pub sni: &'a str,
 }
 
@@ -96,6 +97,7 @@ impl Line<'_> {
             Variable::Query => self.text(target(1)),
             Variable::Protocol => self.literal(entry.protocol.name()),
             Variable::Scheme => self.literal(if entry.tls { "https" } else { "http" }),
+            Variable::TlsCipher => self.text(details.tls_cipher.as_bytes()),
             Variable::TlsVersion => self.text(details.tls_version.as_bytes()),
             Variable::ServerName => self.text(details.sni.as_bytes()),
             Variable::Https => self.text(if entry.tls { b"on" } else { b"" }),

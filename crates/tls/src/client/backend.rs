@@ -1,21 +1,18 @@
 //! TLS to backends with the options of a route (`proxy-ssl-*`).
 
-use std::io;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::choices::TlsVersion;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::ParsedCertificate;
 use rustls::sign::SingleCertAndKey;
-use rustls::{CertificateError, Error, OtherError};
-use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+use rustls::{CertificateError, Error};
 
 use super::{AnyServer, ClientTls, Handshakes, Roots, verifier};
-use crate::client_auth::{ChainError, ClientAuthorities};
+use crate::client_auth::ClientAuthorities;
+use crate::path::{Certificate, ChainError, Purpose, Refusal, Trust};
 use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 use crate::policy::{self, TlsPolicyError};
 
@@ -56,18 +53,16 @@ impl ClientTls {
             BackendTrust::Any => Arc::new(PeerVerifier::new(AnyServer)),
             BackendTrust::Public => verifier(Roots::WebPki)
                 .unwrap_or_else(|_| unreachable!("there are public roots, and they are valid")),
-            BackendTrust::IssuedBy(authorities, most_intermediates) => {
-                let (authorities, most_intermediates) = (authorities.clone(), *most_intermediates);
+            &BackendTrust::IssuedBy(ref authorities, most_intermediates) => {
                 Arc::new(PeerVerifier::new(IssuedBy {
-                    authorities,
                     most_intermediates,
-                    names: Box::default(),
+                    ..IssuedBy::new(authorities.trust().clone())
                 }))
             }
-            BackendTrust::Named(authorities, names) => {
-                let (authorities, names) = (authorities.clone(), names.clone());
-                Arc::new(PeerVerifier::new(IssuedBy { authorities, most_intermediates: usize::MAX, names }))
-            }
+            BackendTrust::Named(authorities, names) => Arc::new(PeerVerifier::new(IssuedBy {
+                names: names.clone(),
+                ..IssuedBy::new(authorities.trust().clone())
+            })),
         };
         let (provider, versions) = policy::for_backends(stated.versions, stated.ciphers)?;
         let own = stated.own.map(|own| Arc::new(SingleCertAndKey::from(own.certified.clone())) as _);
@@ -108,57 +103,37 @@ impl BackendTlsOptions<'_> {
 
 /// Any server with a certificate of these authorities.
 #[derive(Debug)]
-struct IssuedBy {
-    authorities: Arc<ClientAuthorities>,
+pub struct IssuedBy {
+    trust: Trust,
     most_intermediates: usize,
     /// The certificate must have one of them. If empty, it must have the name of the connection.
     names: Box<[ExpectedName]>,
 }
 
+impl IssuedBy {
+    pub fn new(trust: Trust) -> Self {
+        Self { trust, most_intermediates: usize::MAX, names: Box::default() }
+    }
+}
+
 impl ExpectedPeer for IssuedBy {
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
-        match self.authorities.path_of_server(chain.leaf, chain.above, chain.now.as_secs()) {
-            Ok(intermediates) if intermediates <= self.most_intermediates => Ok(()),
-            Ok(_) => Err(error_of(ChainError::TooLong)),
-            Err(fault) => Err(error_of(fault)),
-        }
+        let refusal = match self.trust.admits(chain, Purpose::Server) {
+            Ok(path) if path.intermediates <= self.most_intermediates => return Ok(()),
+            Ok(_) => Refusal::about(ChainError::TooLong, chain.leaf),
+            Err(refusal) => refusal,
+        };
+        tracing::info!(cause = %refusal, "server certificate rejected");
+        Err(refusal.into())
     }
 
     fn admits_name(&self, leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-        if self.names.is_empty() {
-            verify_server_name(&ParsedCertificate::try_from(leaf)?, name)
-        } else if self.names.iter().any(|name| name.is_in(leaf)) {
-            Ok(())
-        } else {
-            Err(CertificateError::NotValidForName.into())
-        }
-    }
-}
-
-fn error_of(fault: ChainError) -> Error {
-    Error::InvalidCertificate(match fault {
-        ChainError::SelfSigned | ChainError::UnknownIssuer => CertificateError::UnknownIssuer,
-        ChainError::Expired => CertificateError::Expired,
-        ChainError::NotYetValid => CertificateError::NotValidYet,
-        ChainError::Revoked => CertificateError::Revoked,
-        ChainError::BadSignature => CertificateError::BadSignature,
-        fault => CertificateError::Other(OtherError(Arc::new(io::Error::other(fault.failed())))),
-    })
-}
-
-impl ExpectedName {
-    fn is_in(&self, leaf: &CertificateDer<'_>) -> bool {
-        match self {
-            Self::Host(host) => ServerName::try_from(&**host).is_ok_and(|name| {
-                ParsedCertificate::try_from(leaf).is_ok_and(|leaf| verify_server_name(&leaf, &name).is_ok())
-            }),
-            Self::Uri(uri) => {
-                let Ok((_, parsed)) = X509Certificate::from_der(leaf) else { return false };
-                let Ok(Some(names)) = parsed.subject_alternative_name() else { return false };
-                let is_it =
-                    |name: &GeneralName<'_>| matches!(name, GeneralName::URI(known) if **known == **uri);
-                names.value.general_names.iter().any(is_it)
-            }
-        }
+        let leaf = Certificate::parse(leaf).ok_or(CertificateError::BadEncoding)?;
+        let has = |name: &ExpectedName| match name {
+            ExpectedName::Host(host) => ServerName::try_from(&**host).is_ok_and(|name| leaf.has_name(&name)),
+            ExpectedName::Uri(uri) => leaf.has_uri(uri),
+        };
+        let is_expected = if self.names.is_empty() { leaf.is_for(name) } else { self.names.iter().any(has) };
+        if is_expected { Ok(()) } else { Err(CertificateError::NotValidForName.into()) }
     }
 }

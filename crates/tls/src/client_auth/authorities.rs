@@ -3,21 +3,15 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError, Weak};
-use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_base::pem;
 use portcullis_certs::lifetime::Dated;
 use rustls::DistinguishedName;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{TrustAnchor, UnixTime};
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
-use webpki::{Error, KeyUsage, anchor_from_trusted_cert};
-use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::trusted::Trusted;
-use super::{ChainError, ChainTrust, Verification, unversioned};
-use crate::mesh::end_of;
-use crate::path::{Revocation, RevocationLists, Validation};
+use super::{ChainTrust, Verification};
+use crate::path::{Profile, Purpose, Refusal, RevocationList, Trust, TrustError};
 
 /// Maximum total size of the authority names in a CertificateRequest; with more, none are sent. A handshake message is
 /// limited to 64 KiB.
@@ -42,6 +36,9 @@ pub enum AuthoritiesError {
     NoList,
     #[error("invalid revocation list in ca.crl: {0}")]
     List(String),
+    /// About the annotation with the URLs of lists.
+    #[error("{0}")]
+    Annotation(String),
 }
 
 impl AuthoritiesError {
@@ -50,6 +47,7 @@ impl AuthoritiesError {
         match self {
             Self::NoCertificate | Self::Certificate(_) => "data.ca.crt",
             Self::NoList | Self::List(_) => "data.ca.crl",
+            Self::Annotation(_) => "metadata.annotations",
         }
     }
 }
@@ -89,51 +87,52 @@ impl ClientCa {
 
 /// Trusted authorities and their revocation lists.
 pub struct ClientAuthorities {
-    trusted: Vec<Trusted>,
-    /// `trusted` in the format of webpki.
-    anchors: Vec<TrustAnchor<'static>>,
+    trust: Trust,
     hints: Vec<DistinguishedName>,
-    lists: RevocationLists,
+    /// In Unix seconds.
+    list_ends: Vec<u64>,
     id: [u8; 32],
 }
 
 impl ClientAuthorities {
     /// Trusts no certificate.
     pub fn none() -> Option<Self> {
-        let lists = RevocationLists::new(&[], &[]).ok()?;
-        Some(Self { trusted: Vec::new(), anchors: Vec::new(), hints: Vec::new(), lists, id: [0; 32] })
+        Some(Self::new(Trust::new(Profile::Edge, &[], &[[]; 0]).ok()?, [0; 32]))
+    }
+
+    fn new(trust: Trust, id: [u8; 32]) -> Self {
+        let mut hints = trust.subjects(0);
+        if hints.iter().map(|hint| hint.as_ref().len() + 2).sum::<usize>() > MAX_HINTS {
+            hints.clear();
+        }
+        Self { list_ends: trust.list_ends().collect(), trust, hints, id }
     }
 
     fn read(certificates: &[u8], lists: Option<&[u8]>) -> Result<Self, AuthoritiesError> {
-        let (mut trusted, mut anchors) = (Vec::new(), Vec::new());
-        for certificate in CertificateDer::pem_slice_iter(certificates) {
-            let certificate = certificate.map_err(|_| AuthoritiesError::NoCertificate)?;
-            let refused = |error: &dyn fmt::Display| AuthoritiesError::Certificate(error.to_string());
-            let anchor = anchor_from_trusted_cert(&certificate).map_err(|error| refused(&error))?.to_owned();
-            let (_, parsed) = X509Certificate::from_der(&certificate).map_err(|_| refused(&"malformed"))?;
-            let at = |time: i64| u64::try_from(time).unwrap_or(0);
-            let validity = parsed.validity();
-            let (starts, ends) = (at(validity.not_before.timestamp()), at(validity.not_after.timestamp()));
-            trusted.push(Trusted { certificate, starts, ends });
-            anchors.push(anchor);
-        }
-        if trusted.is_empty() {
-            return Err(AuthoritiesError::NoCertificate);
-        }
-        let ders = lists.map_or_else(|| Ok(Vec::new()), read_lists)?;
-        let known: Vec<_> = trusted.iter().map(|it| it.certificate.clone()).collect();
-        let lists = RevocationLists::new(&ders, &known);
-        let hints: Vec<_> =
-            anchors.iter().map(|anchor| DistinguishedName::in_sequence(anchor.subject.as_ref())).collect();
-        let size: usize = hints.iter().map(|hint| hint.as_ref().len() + 2).sum();
-        let parts = trusted.iter().map(|it| &*it.certificate).chain([&b"lists"[..]]);
-        Ok(Self {
-            id: digest(parts.chain(ders.iter().map(|list| &**list))),
-            lists: lists.map_err(|error| AuthoritiesError::List(error.to_string()))?,
-            hints: if size > MAX_HINTS { Vec::new() } else { hints },
-            trusted,
-            anchors,
-        })
+        let certificates = pem::saved::<CertificateDer>(certificates).ok().filter(|all| !all.is_empty());
+        let certificates = certificates.ok_or(AuthoritiesError::NoCertificate)?;
+        let lists = lists.map(|text| {
+            let lists = pem::saved::<CertificateRevocationListDer>(text).ok().filter(|all| !all.is_empty());
+            lists.ok_or(AuthoritiesError::NoList)
+        });
+        let lists = lists.transpose()?.unwrap_or_default();
+        let trust = Trust::new(Profile::Edge, &certificates, &lists).map_err(|error| match error {
+            TrustError::Certificate { .. } => AuthoritiesError::Certificate(error.to_string()),
+            TrustError::List(_) => AuthoritiesError::List(error.to_string()),
+        })?;
+        let parts = certificates.iter().map(|it| &**it).chain([&b"lists"[..]]);
+        Ok(Self::new(trust, digest(parts.chain(lists.iter().map(|list| &**list)))))
+    }
+
+    /// See [`Trust::with_lists`].
+    #[must_use]
+    pub fn with_lists(&self, lists: Vec<Arc<RevocationList>>) -> Self {
+        let id = digest([&self.id].into_iter().chain(lists.iter().map(|list| &list.id)).map(|id| &id[..]));
+        Self::new(self.trust.with_lists(lists), id)
+    }
+
+    pub fn trust(&self) -> &Trust {
+        &self.trust
     }
 
     /// Whether both contain the same certificates and lists.
@@ -149,135 +148,57 @@ impl ClientAuthorities {
         &self.hints
     }
 
-    /// Earliest `nextUpdate` of the revocation lists, in Unix seconds.
-    fn lists_end(&self) -> u64 {
-        self.lists.next_update().unwrap_or(u64::MAX)
-    }
-
-    /// Whether a revocation list has expired at `now`, in which case all clients are rejected.
+    /// Whether a revocation list has expired at `now`, in which case the clients of its issuer are rejected.
     pub fn has_expired_list(&self, now: u64) -> bool {
-        self.lists.has_expired(now)
+        self.list_ends.iter().any(|end| now >= *end)
     }
 
     /// Number of certificates that are not valid at `now`, and whether that is all of them.
     pub fn expired(&self, now: u64) -> (usize, bool) {
-        let expired = self.trusted.iter().filter(|trusted| trusted.check(now).is_err()).count();
-        (expired, expired == self.trusted.len())
+        let expired = self.trust.periods().filter(|(first, last)| !(*first..=*last).contains(&now)).count();
+        (expired, expired == self.trust.periods().count())
     }
 
     /// Next time at which a certificate becomes valid or something expires, in Unix seconds.
     pub fn next_change(&self, now: u64) -> Option<u64> {
-        let of_certificates = self.trusted.iter().flat_map(|it| [it.starts, it.ends.saturating_add(1)]);
-        of_certificates.chain([self.lists_end()]).filter(|time| *time > now && *time < u64::MAX).min()
+        let of_certificates = self.trust.periods().flat_map(|(first, last)| [first, last.saturating_add(1)]);
+        of_certificates.chain(self.list_ends.iter().copied()).filter(|time| *time > now).min()
     }
 
     /// Verifies a client certificate chain. `now` is in Unix seconds.
     pub(super) fn verify(&self, chain: &[CertificateDer<'_>], now: u64) -> Verification {
-        let path = chain.split_first().ok_or(ChainError::Rejected);
-        match path.and_then(|(leaf, above)| self.path_of(leaf, above, KeyUsage::client_auth(), now)) {
-            Ok((intermediates, anchored_until)) => {
-                let until = end_of(chain, now).min(anchored_until).min(self.lists_end().saturating_sub(1));
-                Verification { trust: ChainTrust::Good { intermediates }, until }
-            }
-            Err(fault) => {
-                let missing_usage = (fault == ChainError::Purpose).then_some("clientAuth");
-                tracing::debug!(reason = fault.failed(), missing_usage, "client certificate rejected");
-                Verification { trust: ChainTrust::Bad(fault), until: u64::MAX }
-            }
+        let result = chain.split_first().ok_or_else(Refusal::unreadable).and_then(|(leaf, above)| {
+            self.trust.validate(leaf, above, Purpose::Client, now).inspect_err(|refusal| log(refusal, leaf))
+        });
+        match result {
+            Ok(path) => Verification {
+                trust: ChainTrust::Good { intermediates: path.intermediates },
+                until: path.until,
+            },
+            Err(refusal) => Verification { trust: ChainTrust::Bad(refusal.error), until: u64::MAX },
         }
     }
+}
 
-    /// Verifies a server certificate and returns the number of intermediates.
-    pub(crate) fn path_of_server(
-        &self,
-        leaf: &CertificateDer<'_>,
-        above: &[CertificateDer<'_>],
-        now: u64,
-    ) -> Result<usize, ChainError> {
-        self.path_of(leaf, above, KeyUsage::server_auth(), now).map(|(intermediates, _)| intermediates)
-    }
-
-    /// Returns the number of intermediates and when the authority expires.
-    fn path_of(
-        &self,
-        leaf: &CertificateDer<'_>,
-        above: &[CertificateDer<'_>],
-        usage: KeyUsage,
-        now: u64,
-    ) -> Result<(usize, u64), ChainError> {
-        if let Some(trusted) = self.pinned(leaf) {
-            return trusted.check(now).map(|()| (0, trusted.ends));
-        }
-        let validation = Validation {
-            anchors: &self.anchors,
-            usage,
-            lists: &self.lists,
-            revocation: Revocation::Required,
-            now,
-        };
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(now));
-        let in_force = |anchor: usize| match self.trusted.get(anchor).map(|trusted| trusted.check(now)) {
-            Some(Ok(())) => Ok(()),
-            Some(Err(ChainError::NotYetValid)) => Err(Error::CertNotValidYet { time, not_before: time }),
-            _ => Err(Error::CertExpired { time, not_after: time }),
-        };
-        match validation.validate_with(leaf, above, in_force) {
-            Ok(path) => {
-                let ends = self.trusted.get(path.anchor).map_or(now, |trusted| trusted.ends);
-                Ok((path.intermediates, ends))
-            }
-            Err(Error::UnsupportedCertVersion) => unversioned::path_of(&self.trusted, &self.lists, leaf, now),
-            Err(error) => Err(fault_of(&error, leaf)),
-        }
-    }
-
-    /// The trusted certificate that is identical to a self-signed client certificate. With revocation lists it is not
-    /// accepted, because it could not be revoked.
-    fn pinned(&self, leaf: &CertificateDer<'_>) -> Option<&Trusted> {
-        let trusted = self.trusted.iter().find(|it| it.certificate == *leaf && self.lists.is_empty())?;
-        is_self_signed(leaf).then_some(trusted)
-    }
+pub(super) fn log(refusal: &Refusal, leaf: &CertificateDer<'_>) {
+    let reason = refusal.error.failed().trim_start_matches("FAILED:");
+    tracing::info!(
+        reason,
+        client = %Refusal::about(refusal.error, leaf).certificate,
+        cause = %refusal,
+        "client certificate failed verification"
+    );
 }
 
 impl fmt::Debug for ClientAuthorities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClientAuthorities").field("certificates", &self.trusted.len()).finish_non_exhaustive()
+        f.debug_struct("ClientAuthorities").finish_non_exhaustive()
     }
 }
 
 impl fmt::Debug for ClientCa {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClientCa").finish_non_exhaustive()
-    }
-}
-
-fn read_lists(pem: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, AuthoritiesError> {
-    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(pem).collect();
-    lists.ok().filter(|lists| !lists.is_empty()).ok_or(AuthoritiesError::NoList)
-}
-
-fn is_self_signed(leaf: &CertificateDer<'_>) -> bool {
-    let parsed = X509Certificate::from_der(leaf).ok();
-    parsed.is_some_and(|(_, parsed)| parsed.subject().as_raw() == parsed.issuer().as_raw())
-}
-
-fn fault_of(error: &Error, leaf: &CertificateDer<'_>) -> ChainError {
-    match error {
-        Error::UnknownIssuer if is_self_signed(leaf) => ChainError::SelfSigned,
-        // A CA certificate that is used as a client certificate.
-        Error::CaUsedAsEndEntity if is_self_signed(leaf) => ChainError::SelfSigned,
-        Error::UnknownIssuer => ChainError::UnknownIssuer,
-        Error::CertExpired { .. } => ChainError::Expired,
-        Error::CertNotValidYet { .. } => ChainError::NotYetValid,
-        Error::CertRevoked => ChainError::Revoked,
-        Error::UnknownRevocationStatus => ChainError::NoList,
-        Error::CrlExpired { .. } => ChainError::ListExpired,
-        Error::InvalidCrlSignatureForPublicKey | Error::IssuerNotCrlSigner => ChainError::BadList,
-        Error::InvalidSignatureForPublicKey => ChainError::BadSignature,
-        Error::RequiredEkuNotFoundContext(_) | Error::EmptyEkuExtension => ChainError::Purpose,
-        Error::NameConstraintViolation => ChainError::Names,
-        Error::MaximumPathDepthExceeded | Error::PathLenConstraintViolated => ChainError::TooLong,
-        _ => ChainError::Rejected,
     }
 }
 

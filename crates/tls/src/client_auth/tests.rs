@@ -116,7 +116,7 @@ fn every_authority_needs_a_revocation_list_if_there_is_one() {
     let until = authorities.verify(&direct, clock::seconds()).until;
     assert!(until < tomorrow, "a verification holds no longer than the list");
     assert_eq!(authorities.next_change(clock::seconds()), Some(until + 1));
-    assert_eq!(judge(&root.pem(), Some(&none), &ders(&root.pem())), bad(ChainError::SelfSigned));
+    assert_eq!(judge(&root.pem(), Some(&none), &ders(&root.pem())), bad(ChainError::NoList));
 }
 
 #[test]
@@ -133,6 +133,30 @@ fn invalid_authorities_and_lists_are_errors() {
     }
     let forged = impostor.revocation_list(&[]);
     assert!(matches!(refused(&root.pem(), Some(&forged)), AuthoritiesError::List(_)));
+}
+
+#[test]
+fn files_are_read_as_people_save_them() {
+    let (root, other) = (Authority::new("root"), Authority::new("other"));
+    let (first, revoking) = (other.revocation_list(&[]), root.revocation_list(&[SERIAL]));
+    let utf16 =
+        |text: &str| [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
+    let der = rustls_pki_types::CertificateRevocationListDer::from_pem_slice(revoking.as_bytes()).unwrap();
+    for (certificates, lists) in [
+        (
+            format!("\u{feff}{}", root.pem()).into_bytes(),
+            format!("\u{feff}{first}\u{feff}{revoking}").into_bytes(),
+        ),
+        (root.der().to_vec(), der.to_vec()),
+        (utf16(&root.pem()), utf16(&revoking.replace('\n', "\r\n"))),
+        (root.pem().into(), (first.trim_end().to_owned() + &revoking).into()),
+        (root.pem().into(), (first + &revoking).replace('\n', "\n  ").into()),
+    ] {
+        let ca = ClientCa::new(&certificates, Some(&lists));
+        let trust = ca.authorities().unwrap().verify(&chain(client(&root)), clock::seconds()).trust;
+        assert_eq!(trust, ChainTrust::Bad(ChainError::Revoked));
+        assert!(ca.dates().len() >= 2);
+    }
 }
 
 #[test]
@@ -194,9 +218,9 @@ fn version_1_certificates_are_accepted_if_an_authority_signed_them() {
     let verify = |ca: &str, chain: &str| judge(&read(ca), None, &ders(&read(chain)));
     assert_eq!(verify("ca.crt", "c.crt"), ChainTrust::Good { intermediates: 0 });
     assert_eq!(verify("other.crt", "c.crt"), ChainTrust::Bad(ChainError::BadSignature));
-    assert_eq!(verify("ca.crt", "weak.crt"), ChainTrust::Bad(ChainError::Rejected));
+    assert_eq!(verify("ca.crt", "weak.crt"), ChainTrust::Bad(ChainError::Algorithm));
     // The issuer is not allowed to sign certificates.
-    assert_eq!(verify("none.crt", "by-none.crt"), ChainTrust::Bad(ChainError::UnknownIssuer));
+    assert_eq!(verify("none.crt", "by-none.crt"), ChainTrust::Bad(ChainError::NoCa));
     assert_eq!(
         judge(&Authority::new("else").pem(), None, &chain),
         ChainTrust::Bad(ChainError::UnknownIssuer)

@@ -4,6 +4,8 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 
+use rustls_pki_types::pem::PemObject;
+
 use super::*;
 
 fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
@@ -219,6 +221,7 @@ fn a_chain_expires_with_its_first_relevant_certificate() {
 
 #[test]
 fn expired_roots_are_ignored() {
+    const END: i64 = 1_000_000_000;
     let ends_at = |name: &str, seconds: i64| {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -227,7 +230,7 @@ fn expired_roots_are_ignored() {
         params.not_after = OffsetDateTime::from_unix_timestamp(seconds).unwrap();
         CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
     };
-    let (old, present) = (ends_at("old", 1000), ends_at("present", 2000));
+    let (old, present) = (ends_at("old", END), ends_at("present", END + 1000));
     let bundle = TrustBundle {
         roots: format!("{}{}", old.pem(), present.pem()).into(),
         trust_domains: vec!["cluster.local".into()],
@@ -236,12 +239,14 @@ fn expired_roots_are_ignored() {
     let at = |now| MeshTrust::new(bundle.clone(), now).map(Arc::new);
     let of_old = leaf(&old, &["spiffe://cluster.local/ns/app/sa/web"]);
     let of_present = leaf(&present, &["spiffe://cluster.local/ns/app/sa/web"]);
-    let before = at(1000).unwrap();
-    assert_eq!((before.expired(), before.next_expiry()), (0, 1001));
-    assert!(verify(&before, &of_old).is_ok() && verify(&before, &of_present).is_ok());
-    assert!(before.is_made_of(&bundle, 1000) && !before.is_made_of(&bundle, 1001));
-    let after = at(1001).unwrap();
-    assert_eq!((after.expired(), after.next_expiry()), (1, 2001));
-    assert!(verify(&after, &of_old).is_err() && verify(&after, &of_present).is_ok());
-    assert_eq!(at(2001).err(), Some(MeshTrustError::Expired));
+    let before = at(END).unwrap();
+    assert_eq!((before.expired(), before.next_expiry()), (0, END + 1));
+    let accepted =
+        |now| [&of_old, &of_present].map(|it| before.trust.validate(it, &[], Purpose::Client, now).is_ok());
+    assert_eq!([accepted(END as u64), accepted(END as u64 + 1)], [[true, true], [false, true]]);
+    assert!(before.is_made_of(&bundle, END) && !before.is_made_of(&bundle, END + 1));
+    let after = at(END + 1).unwrap();
+    assert_eq!((after.expired(), after.next_expiry()), (1, END + 1001));
+    assert_eq!((before.hints.len(), after.hints.len()), (2, 1));
+    assert_eq!(at(END + 1001).err(), Some(MeshTrustError::Expired));
 }

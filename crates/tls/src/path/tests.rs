@@ -1,252 +1,250 @@
+mod builder;
+mod names;
+mod openssl;
+
 use portcullis_base::clock;
-use portcullis_certs::testing::certificates::{Authority, Leaf};
-use rustls_pki_types::CertificateRevocationListDer;
-use rustls_pki_types::pem::PemObject;
-use webpki::anchor_from_trusted_cert;
-use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Version};
+use proptest::prelude::*;
 
 use super::*;
+use ChainError::{
+    BadList, Expired, LeafIsCa, ListScope, NoCa, NoList, Revoked, TooComplex, TooLong, UnknownIssuer,
+};
+use builder::{Der, List, Party, Template, ca, encode, extension, flags, number, sequence};
 
-fn lists(pem: &str) -> Vec<CertificateRevocationListDer<'static>> {
-    CertificateRevocationListDer::pem_slice_iter(pem.as_bytes()).map(Result::unwrap).collect()
+fn ders(all: &[Der]) -> Vec<CertificateDer<'static>> {
+    all.iter().cloned().map(Into::into).collect()
 }
 
-fn read(pem: &str, known: &[&Authority]) -> Result<RevocationLists, ListError> {
-    let known: Vec<_> = known.iter().map(|authority| authority.der()).collect();
-    RevocationLists::new(&lists(pem), &known)
+fn judge_as(profile: Profile, bundle: &[Der], lists: &[Der], chain: &[Der]) -> Result<usize, ChainError> {
+    let (trust, chain) = (Trust::new(profile, &ders(bundle), lists).unwrap(), ders(chain));
+    let path = trust.validate(&chain[0], &chain[1..], Purpose::Client, clock::seconds());
+    path.map(|path| path.intermediates).map_err(|refusal| refusal.error)
 }
 
-fn chain(leaf: Leaf<'_>) -> Vec<CertificateDer<'static>> {
-    let pem = leaf.for_clients().issue().certificates_pem();
-    CertificateDer::pem_slice_iter(pem.as_bytes()).map(Result::unwrap).collect()
+/// Returns the depth.
+fn judge(bundle: &[Der], lists: &[Der], chain: &[Der]) -> Result<usize, ChainError> {
+    judge_as(Profile::Edge, bundle, lists, chain)
 }
 
-/// Validates a chain up to `root`. `now` is in Unix seconds.
-fn validate_at(
-    root: &Authority,
-    lists: &RevocationLists,
-    revocation: Revocation,
-    chain: &[CertificateDer<'static>],
-    now: u64,
-) -> Result<usize, Error> {
-    let der = root.der();
-    let anchors = [anchor_from_trusted_cert(&der).unwrap()];
-    let validation = Validation { anchors: &anchors, usage: KeyUsage::client_auth(), lists, revocation, now };
-    validation.validate(&chain[0], &chain[1..]).map(|path| path.intermediates)
+/// The names of their variants.
+fn findings(bundle: &[Der], lists: &[Der]) -> Vec<String> {
+    let all =
+        Trust::new(Profile::Edge, &ders(bundle), lists).unwrap().findings(Purpose::Client, clock::seconds());
+    all.iter().map(|it| format!("{it:?}").split('(').next().unwrap().to_owned()).collect()
 }
 
-fn validate(
-    root: &Authority,
-    lists: &RevocationLists,
-    revocation: Revocation,
-    chain: &[CertificateDer<'static>],
-) -> Result<usize, Error> {
-    validate_at(root, lists, revocation, chain, clock::seconds())
+fn authority(issuer: &Party, subject: &Party, serial: u8) -> Der {
+    issuer.certify(subject, &Template::new(serial, &[ca(None)]))
 }
 
-const BOTH: [Revocation; 2] = [Revocation::Required, Revocation::IfListed];
+fn client(issuer: &Party) -> Der {
+    issuer.certify(&Party::new("ann"), &Template::new(7, &[]))
+}
+
+/// The serial numbers are 1, 2 and 7.
+struct Company {
+    root: Party,
+    issuing: Party,
+    /// From the leaf to the root.
+    chain: [Der; 3],
+}
+
+impl Company {
+    fn new() -> Self {
+        let (root, issuing) = (Party::new("root"), Party::new("issuing"));
+        let chain = [client(&issuing), authority(&root, &issuing, 2), authority(&root, &root, 1)];
+        Self { root, issuing, chain }
+    }
+}
 
 #[test]
-fn lists_without_extensions_revoke_and_expire() {
-    let root = Authority::new("root");
-    let (good, bad) = (chain(root.leaf(&[]).serial(7)), chain(root.leaf(&[]).serial(0x80)));
-    for (version, expected) in [(1, None), (2, Some(X509Version::V2))] {
-        let pem = root.plain_revocation_list(&[9, 0x80], version);
-        let der = lists(&pem).remove(0);
-        let (_, parsed) = CertificateRevocationList::from_der(&der).unwrap();
-        assert_eq!((parsed.version(), parsed.extensions().len()), (expected, 0), "what OpenSSL wrote");
-
-        let lists = read(&pem, &[&root]).unwrap();
-        for revocation in BOTH {
-            assert_eq!(validate(&root, &lists, revocation, &good), Ok(0), "{version} {revocation:?}");
-            assert_eq!(validate(&root, &lists, revocation, &bad), Err(Error::CertRevoked), "{version}");
+fn an_intermediate_in_the_bundle_is_checked_but_needs_no_list_and_adds_no_depth() {
+    let Company { root, issuing, chain } = Company::new();
+    let (whole, own) = (&chain[1..], [issuing.list(&List::new(&[]))]);
+    let with_root = |revoked| [own[0].clone(), root.list(&List::new(revoked))];
+    for presented in [&chain[..1], &chain] {
+        assert_eq!(judge(whole, &with_root(&[]), presented), Ok(0));
+        assert_eq!(judge(whole, &own, presented), Ok(0));
+        assert_eq!(
+            judge(&chain[1..2], &with_root(&[2]), presented),
+            Ok(0),
+            "without its issuer, it is an anchor"
+        );
+        for profile in [Profile::Edge, Profile::Mesh] {
+            assert_eq!(judge_as(profile, whole, &with_root(&[2]), presented), Err(Revoked));
         }
-        let later = lists.next_update().unwrap();
-        let at = |revocation, chain| validate_at(&root, &lists, revocation, chain, later);
-        assert!(matches!(at(Revocation::Required, &good), Err(Error::CrlExpired { .. })));
-        assert_eq!(at(Revocation::IfListed, &good), Ok(0));
-        assert_eq!(at(Revocation::IfListed, &bad), Err(Error::CertRevoked));
     }
+    assert_eq!(judge(&chain[2..], &own, &chain), Err(NoList));
+    assert_eq!(judge(&chain[2..], &with_root(&[]), &chain), Ok(1));
+    assert_eq!(findings(whole, &with_root(&[])), [""; 0]);
+    assert_eq!(findings(whole, &own), ["Unlisted"]);
+    assert_eq!(findings(whole, &with_root(&[2])), ["Unusable"]);
 }
 
 #[test]
-fn signatures_of_lists_without_extensions_are_verified() {
-    let (root, impostor) = (Authority::new("root"), Authority::new("root"));
-    let forged = impostor.plain_revocation_list(&[7], 1);
-    assert_eq!(read(&forged, &[&root]).unwrap_err(), ListError::BadSignature);
-
-    // The issuer is unknown until a client presents it.
-    let below = root.intermediate_with_serial("below", 99);
-    let twin = root.intermediate("below");
-    let client = chain(below.leaf(&[]).serial(7));
-    let of_root = root.plain_revocation_list(&[1], 1);
-    let judge =
-        |pem: String, revocation| validate(&root, &read(&pem, &[&root]).unwrap(), revocation, &client);
-    for revocation in BOTH {
-        let forged = of_root.clone() + &twin.plain_revocation_list(&[], 1);
-        assert_eq!(judge(forged, revocation), Err(Error::InvalidCrlSignatureForPublicKey));
-        let good = of_root.clone() + &below.plain_revocation_list(&[], 1);
-        assert_eq!(judge(good, revocation), Ok(1));
-        let revoked = of_root.clone() + &below.plain_revocation_list(&[7], 2);
-        assert_eq!(judge(revoked, revocation), Err(Error::CertRevoked));
-        let above = root.plain_revocation_list(&[99], 1) + &below.revocation_list(&[]);
-        assert_eq!(judge(above, revocation), Err(Error::CertRevoked), "the intermediate is revoked");
-        let mixed = of_root.clone() + &below.revocation_list(&[7]);
-        assert_eq!(judge(mixed, revocation), Err(Error::CertRevoked), "by a list with extensions");
-        let mixed = of_root.clone() + &below.revocation_list(&[]);
-        assert_eq!(judge(mixed, revocation), Ok(1));
-    }
-    assert_eq!(judge(of_root.clone(), Revocation::Required), Err(Error::UnknownRevocationStatus));
-    assert_eq!(judge(of_root, Revocation::IfListed), Ok(1));
-}
-
-#[test]
-fn damaged_lists_are_rejected_without_a_panic() {
-    let root = Authority::new("root");
-    let client = chain(root.leaf(&[]).serial(7));
-    let list = lists(&root.plain_revocation_list(&[7], 2)).remove(0);
-    for at in 0..list.len() {
-        let mut changed = list.to_vec();
-        changed[at] ^= 0x55;
-        // A change of the issuer's name can turn it into the list of an intermediate.
-        if let Ok(lists) = RevocationLists::new(&[changed.into()], &[root.der()]) {
-            let result = validate(&root, &lists, Revocation::Required, &client);
-            assert_eq!(result, Err(Error::UnknownRevocationStatus), "byte {at}");
-        }
-        assert!(RevocationLists::new(&[list[..at].to_vec().into()], &[root.der()]).is_err(), "cut at {at}");
-    }
-}
-
-fn element(tag: u8, contents: &[u8]) -> Vec<u8> {
-    [&[tag, u8::try_from(contents.len()).unwrap()][..], contents].concat()
-}
-
-/// A `NameConstraints` sequence with one constraint; `0xa0` permits, `0xa1` excludes.
-fn constraint(effect: u8, kind: u8, base: &[u8]) -> Vec<u8> {
-    element(0x30, &element(effect, &element(0x30, &element(kind, base))))
-}
-
-const PERMITTED: u8 = 0xa0;
-const EXCLUDED: u8 = 0xa1;
-const DNS: u8 = 0x82;
-
-/// Whether a client is accepted below an authority with this constraint, as a trust anchor and as an intermediate.
-fn judge(constraint: &[u8], leaf: impl Fn(&Authority) -> Vec<CertificateDer<'static>>) -> bool {
-    let root = Authority::new("root");
-    let constrained = root.constrained("constrained", constraint.to_vec());
-    let client = leaf(&constrained);
-    let lists = RevocationLists::default();
-    let as_intermediate = validate(&root, &lists, Revocation::Required, &client);
-    let as_anchor = validate(&constrained, &lists, Revocation::Required, &client);
-    // Constraints also apply below a further intermediate.
-    let further = validate(&root, &lists, Revocation::Required, &leaf(&constrained.intermediate("further")));
-    let permitted = as_intermediate.is_ok();
-    let expected =
-        |intermediates| if permitted { Ok(intermediates) } else { Err(Error::NameConstraintViolation) };
-    assert_eq!((as_intermediate, as_anchor, further), (expected(1), expected(0), expected(2)));
-    permitted
-}
-
-#[test]
-fn constraints_on_email_addresses() {
-    for (base, address, within) in [
-        ("corp.example", "bob@corp.example", true),
-        ("corp.example", "bob@CORP.example", true),
-        ("corp.example", "bob@mail.corp.example", false),
-        ("corp.example", "bob@evilcorp.example", false),
-        (".corp.example", "bob@mail.corp.example", true),
-        (".corp.example", "bob@corp.example", false),
-        ("bob@corp.example", "bob@corp.example", true),
-        ("bob@corp.example", "eve@corp.example", false),
+fn anchors_stay_beside_cross_signed_copies_and_namesakes() {
+    let Company { root, issuing, chain } = Company::new();
+    let (old, namesake) = (Party::new("old"), Party::new("root"));
+    let expired = old.certify(&old, &Template { days: (-9, -2), ..Template::new(1, &[ca(None)]) });
+    let version_1 = root.certify(&root, &Template::new(1, &[]));
+    let (crossed, by_issuing) = (authority(&old, &root, 3), authority(&issuing, &root, 4));
+    for bundle in [
+        vec![expired.clone(), crossed.clone(), chain[2].clone()],
+        vec![version_1],
+        vec![chain[1].clone(), authority(&namesake, &namesake, 1)],
+        vec![chain[1].clone(), by_issuing],
     ] {
-        let leaf = |authority: &Authority| chain(authority.leaf(&[]).email(address));
-        assert_eq!(judge(&constraint(PERMITTED, 0x81, base.as_bytes()), leaf), within, "{base} {address}");
-        assert_eq!(judge(&constraint(EXCLUDED, 0x81, base.as_bytes()), leaf), !within, "{base} {address}");
+        assert_eq!(judge(&bundle, &[], &chain).map(drop), Ok(()));
+        assert_eq!(findings(&bundle, &[]), [""; 0]);
     }
-    let other = |authority: &Authority| chain(authority.leaf(&["web.example"]));
-    assert!(judge(&constraint(PERMITTED, 0x81, b"corp.example"), other), "it has no address");
-    let broken = |authority: &Authority| chain(authority.leaf(&[]).email("corp.example"));
-    for effect in [PERMITTED, EXCLUDED] {
-        assert!(!judge(&constraint(effect, 0x81, b"corp.example"), broken), "no mailbox");
-    }
+    assert_eq!(judge(&[expired.clone(), crossed.clone()], &[], &chain), Err(Expired));
+    assert_eq!(findings(&[expired, crossed], &[]), ["Unusable"]);
 }
 
 #[test]
-fn constraints_on_uris() {
-    for (base, uri, within) in [
-        ("cluster.local", "spiffe://cluster.local/ns/a/sa/b", true),
-        ("cluster.local", "https://user@cluster.local:8443/x", true),
-        ("cluster.local", "spiffe://old.cluster.local/ns/a/sa/b", false),
-        ("cluster.local", "https://evil.example/cluster.local", false),
-        (".example", "https://a.example?x=1", true),
-    ] {
-        let leaf = |authority: &Authority| chain(authority.leaf(&[]).uri(uri));
-        assert_eq!(judge(&constraint(PERMITTED, 0x86, base.as_bytes()), leaf), within, "{base} {uri}");
-        assert_eq!(judge(&constraint(EXCLUDED, 0x86, base.as_bytes()), leaf), !within, "{base} {uri}");
-    }
-    for uri in ["urn:isbn:1", "https://10.0.0.1/", "https://[::1]/", "https://"] {
-        let leaf = |authority: &Authority| chain(authority.leaf(&[]).uri(uri));
-        for effect in [PERMITTED, EXCLUDED] {
-            assert!(!judge(&constraint(effect, 0x86, b"cluster.local"), leaf), "{uri} has no host name");
+fn a_certificate_that_is_no_ca_vouches_for_itself_alone() {
+    let (partner, absent) = (Party::new("partner"), Party::new("absent"));
+    for extension in [extension(19, true, &sequence(&[])), partner.key_id()] {
+        for issuer in [&partner, &absent] {
+            let pinned = [issuer.certify(&partner, &Template::new(1, std::slice::from_ref(&extension)))];
+            assert_eq!(judge(&pinned, &[], &pinned), Ok(0));
+            assert_eq!(judge(&pinned, &[], &[client(&partner)]), Err(NoCa));
+            assert_eq!(judge(&pinned, &[absent.list(&List::new(&[]))], &pinned), Err(NoList));
+            assert_eq!(findings(&pinned, &[]), ["Pinned"]);
         }
     }
 }
 
 #[test]
-fn constraints_on_directory_names() {
-    let name = |tag: u8, common_name: &[u8]| {
-        let attribute = [vec![6, 3, 0x55, 4, 3], element(tag, common_name)].concat();
-        element(0x30, &element(0x31, &element(0x30, &attribute)))
+fn key_identifiers_are_only_hints() {
+    let (root, other) = (Party::new("root"), Party::new("root"));
+    let bundle = [root.certify(&root, &Template::new(1, &[ca(None), root.key_id()]))];
+    let by =
+        |issuer: &Party| [issuer.certify(&Party::new("ann"), &Template::new(7, &[other.as_authority()]))];
+    assert_eq!(judge(&bundle, &[], &by(&root)), Ok(0));
+    assert_eq!(judge(&bundle, &[], &by(&other)), Err(UnknownIssuer));
+}
+
+#[test]
+fn deltas_and_partial_lists_revoke_but_do_not_cover() {
+    let Company { issuing, chain, .. } = Company::new();
+    let list = |day, revoked: &[u8], extension: &[Der]| {
+        issuing.list(&List { days: (day, Some(2)), extensions: extension.to_vec(), ..List::new(revoked) })
     };
-    for (base, within) in [
-        (name(0x0c, b"web"), true),
-        // Another string type and case.
-        (name(0x13, b"WEB"), true),
-        (name(0x0c, b"we"), false),
-        // The empty name matches all names.
-        (element(0x30, b""), true),
+    let delta = [extension(27, true, &number(1))];
+    let release = issuing.list(&List { reason: Some(8), extensions: delta.to_vec(), ..List::new(&[7]) });
+    let partial = [extension(28, true, &sequence(&[encode(0x83, &flags(0x40)[2..])]))];
+    for (lists, expected) in [
+        (vec![list(-4, &[], &[]), list(-2, &[], &delta)], Ok(0)),
+        (vec![list(-4, &[], &[]), list(-2, &[7], &delta)], Err(Revoked)),
+        (vec![list(-4, &[7], &[]), list(-2, &[], &delta)], Err(Revoked)),
+        (vec![list(-2, &[], &[]), list(-4, &[7], &delta)], Ok(0)),
+        (vec![list(-4, &[7], &[]), release.clone()], Ok(0)),
+        (vec![list(-1, &[7], &[]), release], Err(Revoked)),
+        (vec![list(-2, &[], &delta)], Err(NoList)),
+        (vec![list(-2, &[], &[]), list(-4, &[7], &partial)], Err(Revoked)),
+        (vec![list(-2, &[], &partial)], Err(ListScope)),
+        (vec![list(-2, &[], &[]), list(-2, &[7], &[])], Err(Revoked)),
+        (
+            vec![
+                list(-2, &[7], &[extension(20, false, &number(1))]),
+                list(-2, &[], &[extension(20, false, &number(2))]),
+            ],
+            Ok(0),
+        ),
     ] {
-        let leaf = |authority: &Authority| chain(authority.leaf(&[]).common_name("web"));
-        // Further intermediates are not tested here, because their subject would be constrained as well.
-        let judge = |effect| {
-            let root = Authority::new("root");
-            let constrained = root.constrained("constrained", constraint(effect, 0xa4, &base));
-            let lists = RevocationLists::default();
-            validate(&root, &lists, Revocation::Required, &leaf(&constrained)).is_ok()
-        };
-        assert_eq!((judge(PERMITTED), judge(EXCLUDED)), (within, !within), "{base:?}");
+        assert_eq!(judge(&chain[1..2], &lists, &chain), expected);
     }
 }
 
 #[test]
-fn constraints_on_dns_names_still_apply() {
-    let both = |email: &[u8]| {
-        let subtree = |kind, base| element(0x30, &element(kind, base));
-        let subtrees = [subtree(0x81, email), subtree(DNS, b"corp.example")].concat();
-        element(0x30, &element(PERMITTED, &subtrees))
+fn the_mesh_needs_no_list_but_obeys_expired_ones_and_takes_no_ca_as_a_leaf() {
+    let Company { root, issuing, chain } = Company::new();
+    let expired = |revoked| [issuing.list(&List { days: (-4, Some(-2)), ..List::new(revoked) })];
+    let judge = |lists: &[Der], chain: &[Der], root: &Der| {
+        judge_as(Profile::Mesh, std::slice::from_ref(root), lists, chain)
     };
-    let leaf = |host: &'static str| {
-        move |authority: &Authority| chain(authority.leaf(&[host]).email("bob@corp.example"))
-    };
-    assert!(judge(&both(b"corp.example"), leaf("web.corp.example")));
-    assert!(!judge(&both(b"corp.example"), leaf("web.example")));
-    assert!(!judge(&both(b"other.example"), leaf("web.corp.example")));
+    assert_eq!(judge(&expired(&[]), &chain, &chain[2]), Ok(1));
+    assert_eq!(judge(&expired(&[7]), &chain, &chain[2]), Err(Revoked));
+    assert_eq!(judge(&[Party::new("issuing").list(&List::new(&[]))], &chain, &chain[2]), Err(BadList));
+    assert_eq!(judge(&[], &chain[1..], &chain[2]), Err(LeafIsCa));
+
+    let lists = [root.list(&List::new(&[])), Party::new("root").list(&List::new(&[]))];
+    assert!(Trust::new(Profile::Mesh, &ders(&chain[2..]), &lists).is_err());
+    assert!(Trust::new(Profile::Edge, &ders(&chain[2..]), &lists[1..]).is_err());
+    assert_eq!(findings(&chain[2..], &lists), ["UnusedList"]);
 }
 
 #[test]
-fn a_client_cannot_send_a_masked_intermediate() {
-    let root = Authority::new("root");
-    let constraint = constraint(PERMITTED, 0x81, b"corp.example");
-    let constrained = root.constrained("constrained", constraint);
-    let client = chain(constrained.leaf(&[]).email("eve@evil.example"));
-    let masked = Masked::new(&client[1]).unwrap().copy;
-    let lists = RevocationLists::default();
-    let judge = |above: &[&CertificateDer<'static>]| {
-        let chain: Vec<_> = [&client[0]].into_iter().chain(above.iter().copied()).cloned().collect();
-        validate(&root, &lists, Revocation::Required, &chain)
+fn a_search_is_bounded_above_what_a_large_company_needs() {
+    let root = Party::new("root");
+    let bundle = [authority(&root, &root, 1)];
+    let chain_of = |length| {
+        let (mut issuer, mut chain) = (root.clone(), Vec::new());
+        for level in 0..length {
+            let subject = Party::new(&format!("level {level}"));
+            chain.push(authority(&issuer, &subject, 2));
+            issuer = subject;
+        }
+        chain.insert(0, client(&issuer));
+        chain
     };
-    assert_eq!(judge(&[&masked]), Err(Error::InvalidSignatureForPublicKey));
-    for above in [[&masked, &client[1]], [&client[1], &masked]] {
-        assert_eq!(judge(&above), Err(Error::NameConstraintViolation));
+    assert_eq!(judge(&bundle, &[], &chain_of(10)), Ok(10));
+    assert_eq!(judge(&bundle, &[], &chain_of(11)), Err(TooLong));
+
+    // Fifty generations of one CA, without key identifiers.
+    let generations: Vec<_> = (0..50).map(|_| Party::new("root")).collect();
+    let all: Vec<_> = generations.iter().map(|it| authority(it, it, 1)).collect();
+    assert_eq!(judge(&all, &[], &[client(&generations[49])]), Ok(0));
+
+    // Each of these may have issued each other one.
+    let tangle: Vec<_> = (0..150).map(|_| Party::new("loop")).collect();
+    let chain: Vec<_> = [client(&tangle[0])]
+        .into_iter()
+        .chain(tangle.iter().map(|it| authority(&tangle[0], it, 2)))
+        .collect();
+    assert_eq!(judge(&bundle, &[], &chain), Err(TooLong));
+
+    let hosts =
+        |count| (0..count).map(|at| encode(0x82, format!("h{at}.example").as_bytes())).collect::<Vec<_>>();
+    for (count, expected) in [(400, Ok(0)), (600, Err(TooComplex))] {
+        let subtrees: Vec<_> = hosts(count).into_iter().flat_map(|host| sequence(&[host])).collect();
+        let constraints = extension(30, true, &sequence(&[encode(0xa0, &subtrees)]));
+        let bundle = [root.certify(&root, &Template::new(1, &[ca(None), constraints]))];
+        let leaf = root.certify(
+            &Party::new("ann"),
+            &Template::new(7, &[extension(17, false, &sequence(&hosts(count)))]),
+        );
+        assert_eq!(judge(&bundle, &[], &[leaf]), expected);
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_damaged_certificate_or_list_admits_no_revoked_client(part in 0..3_usize, at: prop::sample::Index, bits in 1..=255_u8) {
+        let Company { issuing, chain, .. } = Company::new();
+        let mut parts = [chain[0].clone(), chain[1].clone(), issuing.list(&List::new(&[7]))];
+        *at.get_mut(&mut parts[part]) ^= bits;
+        crate::fuzz::certificate_path(&parts[part]);
+        if let Ok(trust) = Trust::new(Profile::Edge, &ders(&chain[1..]), &parts[2..]) {
+            let chain = ders(&parts[..2]);
+            prop_assert!(trust.validate(&chain[0], &chain[1..], Purpose::Client, clock::seconds()).is_err());
+        }
+    }
+
+    /// A CA can sign anything.
+    #[test]
+    fn no_value_of_an_extension_panics(
+        last in prop::sample::select(&[14, 15, 17, 19, 20, 27, 28, 30, 31, 32, 33, 35, 36, 37, 54][..]),
+        value in prop::collection::vec(prop::sample::select(&[0, 1, 2, 3, 4, 6, 0x30, 0x80, 0x82, 0x87, 0xa0, 0xa1, 0xff][..]), 0..12),
+    ) {
+        let Company { root, issuing, chain } = Company::new();
+        let odd = extension(last, false, &sequence(&[value]));
+        let above = root.certify(&issuing, &Template::new(2, &[ca(None), odd.clone()]));
+        let list = issuing.list(&List { extensions: vec![odd.clone()], ..List::new(&[7]) });
+        let leaf = issuing.certify(&Party::new("ann"), &Template::new(7, &[odd]));
+        if let Ok(trust) = Trust::new(Profile::Edge, &ders(&[chain[2].clone(), above]), &[list]) {
+            prop_assert!(trust.validate(&leaf.into(), &[], Purpose::Client, clock::seconds()).is_err());
+        }
     }
 }

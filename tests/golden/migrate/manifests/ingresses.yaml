@@ -464,3 +464,17 @@ spec:
     http:
       paths:
       - { path: /blog, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: cipher-groups
+  annotations:
+    nginx.ingress.kubernetes.io/ssl-ciphers: HIGH:!aNULL:!MD5
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: ciphers.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }

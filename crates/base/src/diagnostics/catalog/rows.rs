@@ -132,6 +132,7 @@ topics! {
             "Correct its port, or move the gateway to another.";
         BackendProtocol: "Requests got 502, because the backend sent no valid response.",
             "Read its log, and compare its protocol with `backend-protocol`.";
+        BackendTlsFailed: "TLS to a backend has failed recently.", "Follow the repair in the message.";
         BackendTimeout: "Requests got 504, because the backend exceeded a timeout.",
             "Find out why it is slow, or raise the timeout.";
         BodyTooLarge: "Requests got 413, because their body exceeded a limit.", "Raise the limit in the message.";
@@ -214,6 +215,9 @@ topics! {
         AwaitingStaple: "A new certificate requires an OCSP staple, and waits for it.",
             "Nothing, unless its responder fails.";
         BeginWithin: "A PEM block starts in the middle of a line.", "Start it on a line of its own.";
+        CaConstrained: "An intermediate CA in a bundle has constraints on names or policies in its chain.",
+            "Nothing, unless its certificates [violate them](client-certificates.md#chains).";
+        CaUnusable: "A CA in a bundle is revoked or invalid, so all its certificates are rejected.", "Replace or remove it.";
         CaExpired: "A CA certificate for clients or backends has expired.", "Replace or remove it.";
         CaExpiring: "A CA certificate for clients, backends or the mesh expires soon.", "Add its successor.";
         CandidateExpired: "A new certificate or its chain has expired; the previous one stays in use.",
@@ -239,6 +243,13 @@ topics! {
         HostConflict: "Several Secrets are named for a host; the message says which one is used.",
             "Remove one of the entries.";
         HostMismatch: "The certificate does not cover the host.", "Use one with that name.";
+        CrlDownloadFailed: "A CRL from `portcullis.dev/crl-urls` cannot be downloaded or used.",
+            "Remove the cause in the message before the previous list expires.";
+        CrlUnused: "A CRL is not signed by its CA, or is of a kind that is not supported.", "Replace or remove it.";
+        IssuerCrlMissing: "No CRL covers an intermediate CA of a bundle.", "Add the list of its issuer.";
+        NoCipherSuite: "No TLS 1.2 suite in `ssl-ciphers` fits the certificates of a host.", "Add a suite for their key type.";
+        PinnedCertificate: "A certificate in a bundle is no CA, so it vouches only for itself.",
+            "If it has signed others, issue it again with `CA:TRUE`.";
         CrlExpired: "A CRL for clients, backends or the mesh has expired.", "Store a newer one.";
         CrlExpiring: "A CRL for clients, backends or the mesh expires soon.", "Store a newer one.";
         KeyTypeLost: "A new certificate has another key type than the previous one.",

@@ -1,4 +1,5 @@
 use portcullis_base::names::object::ObjectName;
+use portcullis_tls::path::Purpose;
 
 use super::*;
 use crate::accounts::{AccountOptions, reconcile_all};
@@ -74,7 +75,7 @@ impl Fixture {
 fn verifies(signer: &SelfSignedRoot, trusting: &SelfSignedRoot, now: OffsetDateTime) -> bool {
     let issued = issue(&signer.authority, HOUR, now);
     let roots = trusting.authority.roots();
-    let ours = verify(&issued.leaf, &[], roots, webpki::KeyUsage::server_auth(), now).is_ok();
+    let ours = verify(&issued.leaf, &[], roots, Purpose::Server, now).is_ok();
     let theirs = openssl_verify(&signer.authority.chain_pem(&issued.leaf), &roots.to_pem(), now).is_ok();
     assert_eq!(ours, theirs);
     ours

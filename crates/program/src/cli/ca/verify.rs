@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use clap::Args;
 use portcullis_ca::authority;
 use portcullis_ca::certificate::Certificate;
+use portcullis_tls::path::{ChainError, Purpose, Refusal};
 use serde::Serialize;
 
 use super::output::{CertificateView, Printer};
@@ -38,7 +39,7 @@ pub async fn verify(context: &Context, args: VerifyArgs, output: Printer) -> any
         Some(path) => read_roots(path)?,
         None => context.authority().await?.roots().clone(),
     };
-    let usages = [webpki::KeyUsage::server_auth(), webpki::KeyUsage::client_auth()];
+    let usages = [Purpose::Server, Purpose::Client];
     let check = |usage| authority::verify(leaf.der(), intermediates, &roots, usage, now());
     let reason = usages.into_iter().find_map(|usage| check(usage).err()).map(|error| describe(&error));
     let verification =
@@ -50,21 +51,21 @@ pub async fn verify(context: &Context, args: VerifyArgs, output: Printer) -> any
     Ok(ExitCode::from(u8::from(!verification.valid)))
 }
 
-fn describe(error: &webpki::Error) -> String {
-    let words = match error {
-        webpki::Error::UnknownIssuer => {
+fn describe(refusal: &Refusal) -> String {
+    let words = match refusal.error {
+        ChainError::SelfSigned | ChainError::UnknownIssuer => {
             "the chain does not lead to a trusted root, or an intermediate certificate is missing"
         }
-        webpki::Error::InvalidSignatureForPublicKey => {
+        ChainError::BadSignature => {
             "the chain is not signed by a trusted root: a root with the name of the issuer has another key"
         }
-        webpki::Error::CertExpired { .. } => "a certificate in the chain has expired",
-        webpki::Error::CertNotValidYet { .. } => "a certificate in the chain is not valid yet",
-        webpki::Error::RequiredEkuNotFoundContext(_) => {
+        ChainError::Expired => "a certificate in the chain has expired",
+        ChainError::NotYetValid => "a certificate in the chain is not valid yet",
+        ChainError::Purpose => {
             "extendedKeyUsage of the certificate must allow both serverAuth and clientAuth"
         }
-        webpki::Error::CaUsedAsEndEntity => "this is a CA certificate, not a workload certificate",
-        other => return format!("the chain does not verify: {other}"),
+        ChainError::LeafIsCa => "this is a CA certificate, not a workload certificate",
+        _ => return format!("the chain does not verify: {refusal}"),
     };
     words.to_owned()
 }

@@ -50,6 +50,13 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         request: conditions::certificate_over_http,
     },
     Difference {
+        reason: "CipherGroups",
+        subject: "a group in ssl-ciphers or proxy-ssl-ciphers",
+        message: "The list also selects suites with CBC, DHE or RSA key exchange, which are not supported. Peers that \
+                  have only those cannot connect: find them with --access-log and --try-backends.",
+        request: conditions::cipher_groups,
+    },
+    Difference {
         reason: "CorsByGateway",
         subject: "enable-cors",
         message: "The gateway answers real preflight requests only and forwards this one; ingress-nginx answers every \

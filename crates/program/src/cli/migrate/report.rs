@@ -28,6 +28,9 @@ pub(super) struct Report {
     /// Annotations and policies that look like restrictions, and have no effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unenforced: Vec<Diagnostic>,
+    /// The results of `--access-log` and `--try-backends`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub peers: Vec<Diagnostic>,
 }
 
 impl Report {
@@ -45,13 +48,14 @@ impl Report {
             general: GENERAL,
             unread,
             unenforced,
+            peers: Vec::new(),
         }
     }
 
     pub fn is_failure(&self) -> bool {
         self.of(Compatibility::Refused).next().is_some()
             || !self.unread.is_empty()
-            || self.settings.iter().any(|it| it.severity == Severity::Error)
+            || self.settings.iter().chain(&self.peers).any(|it| it.severity == Severity::Error)
     }
 
     fn of(&self, compatibility: Compatibility) -> impl Iterator<Item = &IngressReport> {
@@ -60,8 +64,11 @@ impl Report {
 
     /// The lists of diagnostics that are not empty, with their titles in text and in Markdown.
     fn notes(&self) -> impl Iterator<Item = ([&'static str; 2], &Vec<Diagnostic>)> {
-        let all =
-            [(["NOT ENFORCED", "Not enforced"], &self.unenforced), (["NOT READ", "Not read"], &self.unread)];
+        let all = [
+            (["NOT ENFORCED", "Not enforced"], &self.unenforced),
+            (["NOT READ", "Not read"], &self.unread),
+            (["TLS PEERS", "TLS peers"], &self.peers),
+        ];
         all.into_iter().filter(|(_, diagnostics)| !diagnostics.is_empty())
     }
 

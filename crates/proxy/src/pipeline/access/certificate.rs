@@ -157,7 +157,10 @@ fn verify(client: &ClientCertificate, check: &ClientCheck) -> (CertificateFields
         ChainTrust::Good { intermediates } if intermediates <= check.depth => {
             return (CertificateFields::new("SUCCESS", client, check), None);
         }
-        ChainTrust::Good { .. } => ChainError::TooLong,
+        ChainTrust::Good { .. } => {
+            client.log_refusal(ChainError::TooLong);
+            ChainError::TooLong
+        }
         ChainTrust::Bad(fault) => fault,
     };
     let passes = check.verify == VerifyClient::Unenforced

@@ -31,7 +31,7 @@ pub fn count_failure<B>(
 ) {
     let mut error = match forwarded {
         Ok(response) => HostError::new(Cause::Backend, Some(response.status())),
-        Err(error) => HostError::new(Cause::Exchange(error.name()), Some(error.status())),
+        Err(error) => HostError::new(error.cause(), Some(error.status())),
     };
     let authorization = guard.authorization();
     if error.is_denial() {

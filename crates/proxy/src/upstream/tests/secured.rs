@@ -68,7 +68,10 @@ async fn reports_backends_without_tls() {
     let policy = policy(BackendProtocol::Https);
     let answer =
         upstream().forward_plainly(&cluster(&[address.await]), &policy, request(Method::GET, "")).await;
-    assert_eq!(answer.err().map(|error| error.reason), Some(FailureReason::TlsFailed));
+    assert_eq!(
+        answer.err().map(|error| error.reason),
+        Some(FailureReason::TlsFailed(portcullis_base::backend_tls_fault::TlsFault::NotTls))
+    );
 }
 
 #[tokio::test(flavor = "local")]

@@ -28,6 +28,7 @@ fn only_differences_are_sent_after_an_expired_version() {
                 Event::Close(_)
                 | Event::File(_)
                 | Event::Intermediates(..)
+                | Event::Download(..)
                 | Event::Staple(_)
                 | Event::StapleGone(_)
                 | Event::Revocation(..)

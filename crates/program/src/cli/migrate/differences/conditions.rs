@@ -148,6 +148,12 @@ pub fn custom_header_variables(case: &Case<'_>) -> Option<String> {
     case.when(fields.data.len() <= MAX_HEADER_FIELDS && fields.data.values().any(|value| value.contains('$')))
 }
 
+pub fn cipher_groups(case: &Case<'_>) -> Option<String> {
+    let of_backend = case.annotation("proxy-ssl-ciphers").filter(|_| has_backend_tls(case.set));
+    let mut lists = case.annotation("ssl-ciphers").into_iter().chain(of_backend);
+    case.when(lists.any(|list| !portcullis_settings::openssl::lacking_in_groups(list).is_empty()))
+}
+
 pub fn verified_without_secret(case: &Case<'_>) -> Option<String> {
     let tls = case.set.effects.backend.tls.as_ref()?;
     case.when(has_backend_tls(case.set) && tls.verify && tls.secret.is_none())

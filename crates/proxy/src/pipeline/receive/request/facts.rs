@@ -49,6 +49,9 @@ impl Facts<ConnectionFact> for ClientRequest<'_> {
             ConnectionFact::TlsVersion => {
                 write!(out, "{}", connection.tls.as_ref().map_or("", |tls| tls.version))
             }
+            ConnectionFact::TlsCipher => {
+                write!(out, "{}", connection.tls.as_ref().map_or("", |tls| tls.cipher))
+            }
             ConnectionFact::TlsServerName => write!(out, "{}", connection.sni().unwrap_or_default()),
             ConnectionFact::LocalTime | ConnectionFact::IsoTime => {
                 write!(

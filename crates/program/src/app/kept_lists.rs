@@ -1,0 +1,133 @@
+//! Downloaded revocation lists, for the next generation and the next start.
+//!
+//! Each is a file in `<state-dir>/revocation-lists`. Those that cannot be written there pass through the supervisor.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::{BASE64, HEXLOWER};
+use portcullis_base::state_files;
+use portcullis_settings::Settings;
+use portcullis_store::list_downloads::{Download, ListKey};
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::{Event, Store};
+use portcullis_tls::path::RevocationList;
+use serde::{Deserialize, Serialize};
+
+const FOLDER: &str = "revocation-lists";
+/// Bytes of lists in the message to the supervisor, which has a limit.
+const MAX_HANDED_ON: usize = 24 << 20;
+
+#[derive(Default)]
+pub(super) struct KeptLists(BTreeMap<ListKey, Kept>);
+
+struct Kept {
+    list: Arc<RevocationList>,
+    is_stored: bool,
+}
+
+/// The meaning of a field must never change, because other versions read it.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SavedList {
+    kind: String,
+    namespace: String,
+    name: String,
+    url: String,
+    /// In base64.
+    der: String,
+}
+
+impl KeptLists {
+    /// Adds those of the state directory.
+    pub fn load(&mut self, settings: &Settings) {
+        let files =
+            folder(settings).and_then(|folder| fs::read_dir(folder).ok()).into_iter().flatten().flatten();
+        for path in
+            files.map(|file| file.path()).filter(|path| path.extension().is_some_and(|it| it == "json"))
+        {
+            let saved = fs::read(&path).ok().and_then(|text| serde_json::from_slice(&text).ok());
+            if saved.and_then(|saved| self.add(saved, true)).is_none() {
+                tracing::warn!(path = %path.display(), "cannot read a stored revocation list");
+            }
+        }
+    }
+
+    pub fn restore(&mut self, saved: SavedList) {
+        self.add(saved, false);
+    }
+
+    fn add(&mut self, saved: SavedList, is_stored: bool) -> Option<()> {
+        let kinds = [Kind::Secret, Kind::ConfigMap, Kind::ClusterTrustBundle];
+        let object = (
+            kinds.into_iter().find(|it| it.as_str() == saved.kind)?,
+            ObjectName::new(saved.namespace, saved.name),
+        );
+        let list = RevocationList::parse(&BASE64.decode(saved.der.as_bytes()).ok()?)?.into();
+        self.0.entry((object, saved.url.into())).or_insert(Kept { list, is_stored });
+        Some(())
+    }
+
+    /// Makes them available to the first compile.
+    pub fn apply_to(&self, store: &mut Store) {
+        for (key, kept) in &self.0 {
+            store.apply(Event::Download(
+                key.clone(),
+                Some(Download { list: Some(kept.list.clone()), error: None }),
+            ));
+        }
+    }
+
+    /// Returns whether [`unstored`](Self::unstored) has changed.
+    pub fn set(&mut self, key: &ListKey, list: Option<&Arc<RevocationList>>, settings: &Settings) -> bool {
+        if self.0.get(key).map(|it| it.list.id) == list.map(|it| it.id) {
+            return false;
+        }
+        let is_stored = folder(settings).is_some_and(|folder| {
+            let written = write(&folder, key, list.map(|list| saved(key, list)));
+            written.inspect_err(|error| tracing::warn!(path = %folder.display(), %error, "cannot store a revocation list")).is_ok()
+        });
+        let before = self.0.remove(key);
+        self.0.extend(list.map(|list| (key.clone(), Kept { list: list.clone(), is_stored })));
+        !is_stored || before.is_some_and(|it| !it.is_stored)
+    }
+
+    /// The smallest first, as far as they fit.
+    pub fn unstored(&self) -> impl Iterator<Item = SavedList> {
+        let mut all: Vec<_> =
+            self.0.iter().filter(|(_, kept)| !kept.is_stored).map(|(key, it)| (key, &it.list)).collect();
+        all.sort_by_key(|(_, list)| list.der().len());
+        all.into_iter().scan(MAX_HANDED_ON, |left, (key, list)| {
+            *left = left.checked_sub(list.der().len())?;
+            Some(saved(key, list))
+        })
+    }
+}
+
+fn saved(((kind, name), url): &ListKey, list: &RevocationList) -> SavedList {
+    SavedList {
+        kind: kind.as_str().into(),
+        namespace: name.namespace.to_string(),
+        name: name.name.to_string(),
+        url: url.to_string(),
+        der: BASE64.encode(list.der()),
+    }
+}
+
+fn folder(settings: &Settings) -> Option<PathBuf> {
+    settings.state_dir.as_ref().map(|folder| folder.join(FOLDER))
+}
+
+fn write(folder: &Path, ((kind, name), url): &ListKey, list: Option<SavedList>) -> io::Result<()> {
+    let id = digest(&SHA256, format!("{kind} {name} {url}").as_bytes());
+    let path = folder.join(HEXLOWER.encode(id.as_ref())).with_extension("json");
+    // A crash can leave this file.
+    let draft = path.with_extension("new");
+    let _ = fs::remove_file(&draft);
+    let Some(list) = list else { return if path.exists() { fs::remove_file(path) } else { Ok(()) } };
+    state_files::create_folder(folder)?;
+    state_files::stage_at(&draft, 0o600, &serde_json::to_vec(&list)?)?.persist(path)?;
+    Ok(())
+}

@@ -1,0 +1,45 @@
+//! Peers that need what rustls lacks: CBC, DHE, RSA key exchange, or a version before TLS 1.2.
+
+mod backends;
+mod clients;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_settings::openssl;
+use portcullis_snapshot::Snapshot;
+
+use super::controller::{Controller, difference};
+
+#[derive(Debug, Args)]
+pub(super) struct TlsArgs {
+    /// Try a TLS handshake with each TLS backend, as the gateway would; run it where the backends are reachable
+    #[arg(long, conflicts_with = "to")]
+    try_backends: bool,
+    /// Count the clients that may be lost in an access log of nginx with $ssl_protocol and $ssl_cipher
+    #[arg(long, value_name = "FILE", conflicts_with = "to")]
+    access_log: Option<PathBuf>,
+}
+
+impl TlsArgs {
+    /// Empty without these flags.
+    pub async fn run(&self, snapshot: &Snapshot) -> anyhow::Result<Vec<Diagnostic>> {
+        let mut found = self.access_log.as_deref().map(clients::count).transpose()?.unwrap_or_default();
+        if self.try_backends {
+            found.extend(backends::try_all(snapshot).await);
+        }
+        Ok(found)
+    }
+}
+
+/// The groups in the setting `ssl-ciphers`. The settings themselves report suites that it names.
+pub(super) fn of_groups(controller: &Controller) -> Option<Diagnostic> {
+    let lacking = openssl::lacking_in_groups(controller.config.get("ssl-ciphers")?);
+    let message = format!(
+        "also selects suites with CBC, DHE or RSA key exchange, such as {}, which are not supported; clients that have \
+         only those cannot connect: count them with --access-log",
+        lacking.first()?
+    );
+    Some(difference("ssl-ciphers".into(), "CipherGroups", message))
+}

@@ -1,0 +1,132 @@
+//! Counts the requests in an access log whose TLS version or cipher suite is not supported. The format does not matter:
+//! both have names that nothing else has.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read};
+use std::net::IpAddr;
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_settings::openssl::{OLD_VERSIONS, SUITES};
+
+/// In bytes. The rest of a longer line counts as another line.
+const MAX_LINE: u64 = 1 << 20;
+/// Addresses that are told apart, for all rows together.
+const MAX_CLIENTS: usize = 1_000_000;
+const MAX_ROWS: usize = 200;
+const MAX_NAME: usize = 48;
+
+#[derive(Default)]
+struct Counts {
+    with_tls: u64,
+    /// By version and suite.
+    unsupported: BTreeMap<String, Row>,
+    clients: usize,
+}
+
+#[derive(Default)]
+struct Row {
+    requests: u64,
+    clients: HashSet<IpAddr>,
+}
+
+pub fn count(path: &Path) -> anyhow::Result<Vec<Diagnostic>> {
+    let failed = || format!("cannot read {}", path.display());
+    let (mut file, mut line, mut counts) =
+        (BufReader::new(File::open(path).with_context(failed)?), Vec::new(), Counts::default());
+    while file.by_ref().take(MAX_LINE).read_until(b'\n', &mut line).with_context(failed)? > 0 {
+        counts.add(&String::from_utf8_lossy(&line));
+        line.clear();
+    }
+    ensure!(
+        counts.with_tls > 0,
+        "no line of {} has a TLS version and a cipher suite: add $ssl_protocol and $ssl_cipher to log-format-upstream",
+        path.display()
+    );
+    Ok(counts.report())
+}
+
+impl Counts {
+    fn add(&mut self, line: &str) {
+        let words = || line.split(|char: char| !char.is_ascii_alphanumeric() && !"._:-".contains(char));
+        // Some formats join both with a colon, which is also part of IPv6 addresses.
+        let names = || words().flat_map(|word| word.rsplit(':')).rev();
+        let version =
+            names().find(|word| OLD_VERSIONS.contains(word) || matches!(*word, "TLSv1.2" | "TLSv1.3"));
+        let Some((version, suite)) = version.zip(names().find(|word| is_suite(word))) else { return };
+        self.with_tls += 1;
+        let is_supported = SUITES.contains(&suite) || suite.starts_with("TLS_") && !suite.contains("CCM");
+        if is_supported && !OLD_VERSIONS.contains(&version) {
+            return;
+        }
+        let name = format!("{version} {suite}");
+        let has_room = self.unsupported.len() < MAX_ROWS || self.unsupported.contains_key(&name);
+        let row = self.unsupported.entry(if has_room { name } else { "others".into() }).or_default();
+        row.requests += 1;
+        let client = words().find_map(|word| word.parse().ok()).filter(|_| self.clients < MAX_CLIENTS);
+        self.clients += usize::from(client.is_some_and(|client| row.clients.insert(client)));
+    }
+
+    fn report(&self) -> Vec<Diagnostic> {
+        let all = self.with_tls;
+        let of_row = |(name, Row { requests, clients }): (&String, &Row)| {
+            let example =
+                clients.iter().min().map(|client| format!(", such as {client},")).unwrap_or_default();
+            let message = format!(
+                "{requests} of {all} requests, from {} addresses{example} used {name}. These clients are lost unless they \
+                 also support TLS 1.2 with ECDHE and AES-GCM",
+                clients.len()
+            );
+            Diagnostic::general(Severity::Warning, "--access-log", "ClientsUnsupported", message)
+        };
+        let message = format!("all {all} requests with TLS used a supported version and cipher suite");
+        let none = Diagnostic::general(Severity::Info, "--access-log", "ClientsSupported", message);
+        self.unsupported.iter().map(of_row).chain(self.unsupported.is_empty().then_some(none)).collect()
+    }
+}
+
+fn is_suite(word: &str) -> bool {
+    const CIPHERS: [&str; 7] = ["AES", "ARIA", "CAMELLIA", "CHACHA20", "DES", "RC4", "SEED"];
+    const ENDS: [&str; 7] = ["SHA", "SHA256", "SHA384", "MD5", "POLY1305", "CCM", "CCM8"];
+    word.len() <= MAX_NAME
+        && word.rsplit_once(['-', '_']).is_some_and(|(_, end)| ENDS.contains(&end))
+        && CIPHERS.iter().any(|cipher| word.contains(cipher))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn counts_text_and_json() {
+        let mut counts = Counts::default();
+        for line in [
+            r#"192.0.2.1 - - [01/Dec/2026:10:00:00 +0000] "GET / HTTP/1.1" 200 TLSv1.2/ECDHE-RSA-AES128-SHA256"#,
+            r#"192.0.2.1 - - "GET /TLSv1.3/AES128-SHA HTTP/1.1" 200 TLSv1.2 ECDHE-RSA-AES128-SHA256"#,
+            r#"{"remote_addr": "2001:db8::1", "ssl_cipher": "ECDHE-RSA-AES128-SHA256", "ssl_protocol": "TLSv1.2"}"#,
+            "192.0.2.2 TLSv1:DES-CBC3-SHA",
+            "192.0.2.3 TLSv1.2 ECDHE-RSA-AES128-GCM-SHA256",
+            "192.0.2.3 TLSv1.3 TLS_CHACHA20_POLY1305_SHA256",
+            "192.0.2.4 - -",
+        ] {
+            counts.add(line);
+        }
+        let rows: Vec<_> =
+            counts.unsupported.iter().map(|(name, it)| (&**name, it.requests, it.clients.len())).collect();
+        assert_eq!(rows, [("TLSv1 DES-CBC3-SHA", 1, 1), ("TLSv1.2 ECDHE-RSA-AES128-SHA256", 3, 2)]);
+        assert_eq!(counts.with_tls, 6);
+    }
+
+    proptest! {
+        #[test]
+        fn rows_have_only_printable_text(line in "(TLSv1|AES|-SHA|::1|\\PC|\u{1b}| ){0,20}") {
+            let mut counts = Counts::default();
+            counts.add(&line);
+            prop_assert!(counts.report().iter().all(|it| it.message.bytes().all(|byte| matches!(byte, b' '..=b'~'))));
+        }
+    }
+}

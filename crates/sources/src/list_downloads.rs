@@ -1,0 +1,240 @@
+//! Downloads and renews the revocation lists that the annotation `portcullis.dev/crl-urls` names.
+//!
+//! Tenants choose these URLs, so the address rules of OCSP apply, and each namespace has its own share of the traffic and
+//! of the memory. The transport needs no trust: a list is only taken if its CA has signed it, and if it is newer.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use http::header::{ETAG, IF_NONE_MATCH};
+use http::{HeaderValue, StatusCode};
+use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::{clock, pem};
+use portcullis_certs::stapler::OcspSettings;
+use portcullis_store::list_downloads::{Download, ListKey};
+use portcullis_store::{Event, Store};
+use portcullis_tls::client_auth::ClientAuthorities;
+use portcullis_tls::path::RevocationList;
+use rustls_pki_types::CertificateRevocationListDer;
+use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::Batch;
+use crate::revocation::budget::Budget;
+use crate::revocation::context::Task;
+use crate::revocation::http::{Get, get};
+
+/// Bytes of all lists of one namespace, which is about 400,000 entries.
+const MAX_OF_NAMESPACE: usize = 16 << 20;
+const MAX_TOTAL: usize = 256 << 20;
+// Pauses between two requests for a list, in seconds.
+const MIN_PAUSE: u64 = 2;
+const MAX_PAUSE: u64 = 600;
+
+/// Must be used on a local runtime.
+pub struct ListDownloads {
+    shared: Rc<Shared>,
+    running: BTreeMap<ListKey, (Arc<ClientAuthorities>, Task)>,
+}
+
+struct Shared {
+    settings: watch::Sender<Arc<OcspSettings>>,
+    budget: Budget,
+    sizes: RefCell<Sizes>,
+    batches: mpsc::Sender<Batch>,
+}
+
+impl ListDownloads {
+    pub fn new(settings: OcspSettings, batches: mpsc::Sender<Batch>) -> Self {
+        let settings = watch::Sender::new(settings.into());
+        let shared = Shared { settings, budget: Budget::new(), sizes: RefCell::default(), batches };
+        Self { shared: shared.into(), running: BTreeMap::new() }
+    }
+
+    /// With other settings, all lists are requested at once.
+    pub fn set(&self, settings: OcspSettings) {
+        if **self.shared.settings.borrow() != settings {
+            self.shared.settings.send_replace(settings.into());
+        }
+    }
+
+    /// `wanted` are all lists, each with the CAs that may sign it. Returns the events that remove others from `store`.
+    pub fn follow(&mut self, wanted: BTreeMap<ListKey, Arc<ClientAuthorities>>, store: &Store) -> Vec<Event> {
+        self.running.retain(|key, (known, _)| wanted.get(key).is_some_and(|it| it.is_same(known)));
+        self.shared.sizes.borrow_mut().0.retain(|key, _| wanted.contains_key(key));
+        let unwanted = store.downloads().filter(|(key, _)| !wanted.contains_key(key));
+        let removals = unwanted.map(|(key, _)| Event::Download(key.clone(), None)).collect();
+        for (key, authorities) in wanted {
+            self.running.entry(key.clone()).or_insert_with(|| {
+                let current = store.download(&key).cloned().unwrap_or_default();
+                let renewal = Renewal {
+                    shared: self.shared.clone(),
+                    key,
+                    authorities: authorities.clone(),
+                    current,
+                    tag: None,
+                };
+                (authorities, Task::spawn(renewal.run()))
+            });
+        }
+        removals
+    }
+}
+
+struct Renewal {
+    shared: Rc<Shared>,
+    key: ListKey,
+    authorities: Arc<ClientAuthorities>,
+    /// As in the store.
+    current: Download,
+    /// The entity tag of the current list.
+    tag: Option<HeaderValue>,
+}
+
+impl Renewal {
+    async fn run(mut self) {
+        let (mut settings, mut retry) = (self.shared.settings.subscribe(), MIN_PAUSE);
+        let size = self.current.list.as_ref().map_or(0, |list| list.der().len());
+        self.shared.sizes.borrow_mut().0.insert(self.key.clone(), size);
+        loop {
+            let (newer, error) = match self.fetch().await {
+                Ok(newer) => (newer, None),
+                Err(error) => (None, Some(error.to_string().into())),
+            };
+            if newer.is_some() || error != self.current.error {
+                self.current = Download { list: newer.or(self.current.list), error };
+                let events = vec![Event::Download(self.key.clone(), Some(self.current.clone()))];
+                // The control loop only ends with the process.
+                let _ = self.shared.batches.send(Batch { events, ..Batch::default() }).await;
+            }
+            let end = self.current.list.as_ref().map_or(0, |list| list.next_update.unwrap_or(u64::MAX));
+            let pause = pause(end.checked_sub(clock::seconds()), self.current.error.is_some(), &mut retry);
+            let _ = timeout(pause, settings.changed()).await;
+        }
+    }
+
+    /// `None` if the server has no newer list.
+    async fn fetch(&mut self) -> anyhow::Result<Option<Arc<RevocationList>>> {
+        let turn = self.shared.budget.turn(self.key.0.1.namespace.clone()).await;
+        let meter = self.shared.budget.meter(&turn);
+        let request = Get {
+            url: ResponderUrl::parse(&self.key.1)?,
+            trusted: false,
+            header: self.tag.clone().map(|tag| (IF_NONE_MATCH, tag)),
+            roots: self.authorities.trust().certificates().collect(),
+            max_body: MAX_OF_NAMESPACE,
+            settings: self.shared.settings.borrow().clone(),
+            received: meter.received.clone(),
+        };
+        let (head, body) = get(request).await?.into_parts();
+        if head.status == StatusCode::NOT_MODIFIED && self.tag.is_some() {
+            return Ok(None);
+        }
+        ensure!(head.status.is_success(), "the response has the status {}", head.status.as_u16());
+        let (authorities, current) = (self.authorities.clone(), self.current.list.clone());
+        let newer = spawn_blocking(move || judge(&body, &authorities, current.as_deref())).await??;
+        if let Some(list) = &newer {
+            self.shared.sizes.borrow_mut().replace(&self.key, list.der().len())?;
+        }
+        self.tag = head.headers.get(ETAG).cloned();
+        Ok(newer.map(Arc::new))
+    }
+}
+
+/// `None` if `body` is the `current` list.
+fn judge(
+    body: &[u8],
+    authorities: &ClientAuthorities,
+    current: Option<&RevocationList>,
+) -> anyhow::Result<Option<RevocationList>> {
+    let ders = pem::saved::<CertificateRevocationListDer>(body).unwrap_or_default();
+    let list = <[_; 1]>::try_from(ders).ok().and_then(|[der]| RevocationList::parse(&der));
+    let list = list.context("the response is not one revocation list in DER or PEM")?;
+    let trust = authorities.trust();
+    trust.check_list(&list).map_err(|why| anyhow!("the list is not used, because {why}"))?;
+    ensure!(list.has_started(clock::seconds()), "the list is not valid yet");
+    // After a change of the CA, any of its lists is better.
+    match current.filter(|current| trust.check_list(current).is_ok()) {
+        Some(current) if current.id == list.id => Ok(None),
+        Some(current) if !list.is_newer_than(current) => {
+            Err(anyhow!("the list is not newer than the previous one"))
+        }
+        _ => Ok(Some(list)),
+    }
+}
+
+/// `left` are the seconds until the current list expires, if there is a valid one. `retry` doubles while something is
+/// wrong.
+fn pause(left: Option<u64>, has_failed: bool, retry: &mut u64) -> Duration {
+    let usual = left.map_or(MAX_PAUSE, |left| left / 2).clamp(MIN_PAUSE, MAX_PAUSE);
+    if left.is_some() && !has_failed {
+        *retry = MIN_PAUSE;
+        return Duration::from_secs(usual);
+    }
+    // Without a valid list, clients are waiting.
+    let pause = (*retry).min(if left.is_some() { usual } else { MAX_PAUSE / 10 });
+    *retry = pause * 2;
+    Duration::from_secs(pause)
+}
+
+/// Bytes of the lists that are kept.
+#[derive(Default)]
+struct Sizes(BTreeMap<ListKey, usize>);
+
+impl Sizes {
+    fn replace(&mut self, key: &ListKey, size: usize) -> anyhow::Result<()> {
+        let others = || self.0.iter().filter(|(other, _)| *other != key);
+        let beside = others().filter(|((object, _), _)| object.1.namespace == key.0.1.namespace);
+        let [own, total] =
+            [beside.map(|it| it.1).sum::<usize>(), others().map(|it| it.1).sum()].map(|sum| sum + size);
+        ensure!(
+            own <= MAX_OF_NAMESPACE,
+            "the lists of the namespace would exceed {} MiB",
+            MAX_OF_NAMESPACE >> 20
+        );
+        ensure!(total <= MAX_TOTAL, "the lists of all namespaces would exceed {} MiB", MAX_TOTAL >> 20);
+        self.0.insert(key.clone(), size);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_store::objects::{Kind, ObjectName};
+
+    use super::*;
+
+    #[test]
+    fn lists_are_renewed_before_they_expire_and_failures_are_retried_sooner() {
+        let pauses = |left, has_failed| {
+            let mut retry = MIN_PAUSE;
+            [(); 7].map(|()| pause(left, has_failed, &mut retry).as_secs())
+        };
+        assert_eq!(pauses(Some(86_400), false), [600; 7]);
+        assert_eq!(pauses(Some(100), false), [50; 7]);
+        assert_eq!(pauses(Some(100), true), [2, 4, 8, 16, 32, 50, 50]);
+        assert_eq!(pauses(None, false), [2, 4, 8, 16, 32, 60, 60]);
+    }
+
+    #[test]
+    fn memory_is_limited_for_each_namespace_and_in_total() {
+        let key = |namespace: usize, url: &str| {
+            ((Kind::Secret, ObjectName::new(namespace.to_string(), "ca")), url.into())
+        };
+        let mut sizes = Sizes::default();
+        for namespace in 0..MAX_TOTAL / MAX_OF_NAMESPACE {
+            for _renewal in 0..2 {
+                sizes.replace(&key(namespace, "a"), MAX_OF_NAMESPACE).unwrap();
+            }
+            assert!(
+                sizes.replace(&key(namespace, "b"), 1).unwrap_err().to_string().contains("the namespace")
+            );
+        }
+        assert!(sizes.replace(&key(99, "a"), 1).unwrap_err().to_string().contains("all namespaces"));
+    }
+}

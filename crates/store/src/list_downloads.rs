@@ -1,0 +1,149 @@
+//! Revocation lists that the gateway downloads for the CAs of a Secret, ConfigMap or ClusterTrustBundle.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::quoted;
+use portcullis_base::names::responder::ResponderUrl;
+use portcullis_tls::client_auth::{AuthoritiesError, ClientAuthorities};
+use portcullis_tls::path::RevocationList;
+
+use crate::Store;
+use crate::annotations::{NGINX_PREFIX, OWN_PREFIX};
+use crate::near_misses::words::nearest;
+use crate::objects::{Kind, Metadata, Secret};
+use crate::routes::gateway::ObjectKey;
+
+/// Annotation of the object with the CA certificates.
+pub const ANNOTATION: &str = "portcullis.dev/crl-urls";
+pub(crate) const MISPLACED: &str =
+    "set portcullis.dev/crl-urls on the Secret or ConfigMap with the CA certificates instead";
+pub const MAX_URLS: usize = 16;
+
+/// The object and one of its URLs.
+pub type ListKey = (ObjectKey, Arc<str>);
+
+pub(crate) type Downloads = BTreeMap<ListKey, Download>;
+
+#[derive(Clone, Debug, Default)]
+pub struct Download {
+    /// The newest one so far.
+    pub list: Option<Arc<RevocationList>>,
+    /// Why the last attempt failed.
+    pub error: Option<Arc<str>>,
+}
+
+/// Whether `key` is [`ANNOTATION`] or resembles it.
+pub(crate) fn is_meant(key: &str) -> bool {
+    let (prefix, name) = key.rsplit_once('/').unwrap_or(("", key));
+    (prefix.is_empty() || nearest(prefix, [OWN_PREFIX, NGINX_PREFIX]).is_some())
+        && (name.to_ascii_lowercase().contains("crl") || nearest(name, ["crl-urls"]).is_some())
+}
+
+impl Store {
+    /// Empty if the object has no such annotation.
+    pub fn list_urls(&self, (kind, name): &ObjectKey) -> Result<Vec<Arc<str>>, AuthoritiesError> {
+        let metadata = match kind {
+            Kind::Secret => self.secret(name).map(|it| &it.metadata),
+            Kind::ConfigMap => self.config_map(name).map(|it| &it.metadata),
+            _ => self.cluster_trust_bundle(name).map(|it| &it.metadata),
+        };
+        metadata.map_or(Ok(Vec::new()), urls).map_err(AuthoritiesError::Annotation)
+    }
+
+    pub fn download(&self, key: &ListKey) -> Option<&Download> {
+        self.downloads.get(key)
+    }
+
+    pub fn downloads(&self) -> impl Iterator<Item = (&ListKey, &Download)> {
+        self.downloads.iter()
+    }
+
+    /// `own` are the authorities in `objects`. If one of those names URLs, each issuer needs a list.
+    pub fn with_downloads(
+        &self,
+        own: &Arc<ClientAuthorities>,
+        objects: impl IntoIterator<Item = ObjectKey>,
+    ) -> Result<Arc<ClientAuthorities>, AuthoritiesError> {
+        let mut keys = Vec::new();
+        for object in objects {
+            keys.extend(self.list_urls(&object)?.into_iter().map(|url| (object.clone(), url)));
+        }
+        let lists = keys.iter().filter_map(|key| self.download(key)?.list.clone());
+        Ok(if keys.is_empty() { own.clone() } else { own.with_lists(lists.collect()).into() })
+    }
+
+    /// For clients and backends. `None` without a `ca.crt`.
+    pub fn authorities_of(
+        &self,
+        secret: &Secret,
+    ) -> Option<Result<Arc<ClientAuthorities>, AuthoritiesError>> {
+        let own = secret.client_ca.as_ref()?.authorities().map_err(Clone::clone);
+        Some(own.and_then(|own| self.with_downloads(own, [(Kind::Secret, secret.metadata.name.clone())])))
+    }
+
+    pub(crate) fn set_download(&mut self, key: ListKey, download: Option<Download>) {
+        self.touch_references(key.0.0, &key.0.1);
+        match download {
+            Some(download) => self.downloads.insert(key, download),
+            None => self.downloads.remove(&key),
+        };
+    }
+}
+
+fn urls(metadata: &Metadata) -> Result<Vec<Arc<str>>, String> {
+    if let Some(key) = metadata.annotations.keys().find(|key| *key != ANNOTATION && is_meant(key)) {
+        return Err(format!("unknown annotation {}: did you mean {ANNOTATION}?", quoted(key)));
+    }
+    let Some(text) = metadata.annotations.get(ANNOTATION) else { return Ok(Vec::new()) };
+    let urls: Vec<_> =
+        text.split([',', ' ', '\t', '\r', '\n']).filter(|url| !url.is_empty()).take(MAX_URLS + 1).collect();
+    if !(1..=MAX_URLS).contains(&urls.len()) {
+        return Err(format!("{ANNOTATION} must be a text with 1 to {MAX_URLS} URLs, separated by commas"));
+    }
+    let check = |(at, url): (usize, &str)| match ResponderUrl::parse(url) {
+        Ok(_) => Ok(url.into()),
+        Err(error) => Err(format!("URL {} in {ANNOTATION} is invalid: {error}", at + 1)),
+    };
+    urls.into_iter().enumerate().map(check).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::objects::ObjectName;
+
+    fn read(key: &str, text: &str) -> Result<usize, String> {
+        let annotations = [(key.to_owned(), text.to_owned())].into();
+        urls(&Metadata { annotations, ..Metadata::named(ObjectName::new("a", "ca")) }).map(|urls| urls.len())
+    }
+
+    #[test]
+    fn mistakes_are_errors_and_other_annotations_are_not() {
+        let urls = |count| "http://pki.example/1.crl,\n".repeat(count);
+        assert_eq!(read(ANNOTATION, &urls(MAX_URLS)), Ok(MAX_URLS));
+        for text in
+            [urls(0), urls(MAX_URLS + 1), "ldap://pki.example/cn=CA".into(), "pki.example/1.crl".into()]
+        {
+            assert!(read(ANNOTATION, &text).is_err(), "{text}");
+        }
+        for key in [
+            "crl-urls",
+            "portcullis.dev/crl-url",
+            "portcullis.dev/clr-urls",
+            "portcullis.dev/auth-tls-crl",
+            "portculis.dev/crl-urls",
+            "nginx.ingress.kubernetes.io/crl-urls",
+        ] {
+            assert!(read(key, &urls(1)).unwrap_err().contains("did you mean"), "{key}");
+        }
+        for key in [
+            "cert-manager.io/uri-sans",
+            "pki.example/crl",
+            "portcullis.dev/accept-certificate",
+            "portcullis.dev/auth-url",
+        ] {
+            assert_eq!(read(key, "x"), Ok(0), "{key}");
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Finds out why TLS to a backend has failed. Some causes only show after the handshake.
+
+use std::cell::Cell;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use portcullis_base::backend_tls_fault::TlsFault;
+use rustls::{AlertDescription as Alert, Error, InvalidMessage, PeerIncompatible, ProtocolVersion};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::BackendTlsStream;
+use crate::causes::tls_error;
+
+tokio::task_local! {
+    static HAS_CERTIFICATE: Cell<bool>;
+}
+
+/// Also returns whether the server got as far as its certificate, which rustls does not say after a failure.
+pub(super) async fn observe<H: Future>(handshake: H) -> (H::Output, bool) {
+    HAS_CERTIFICATE
+        .scope(Cell::new(false), async { (handshake.await, HAS_CERTIFICATE.with(Cell::get)) })
+        .await
+}
+
+pub fn note_certificate() {
+    // Fails outside of `observe`.
+    let _ = HAS_CERTIFICATE.try_with(|it| it.set(true));
+}
+
+/// `error` is `None` if the connection ended without an alert.
+pub(super) fn of_handshake(error: Option<&Error>, has_certificate: bool) -> TlsFault {
+    match error {
+        // TLS 1.2 has no alert for a missing certificate.
+        Some(Error::AlertReceived(Alert::HandshakeFailure)) | None if has_certificate => {
+            TlsFault::CertificateRequired
+        }
+        None => TlsFault::Closed,
+        Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => TlsFault::NotTls,
+        Some(
+            Error::AlertReceived(Alert::ProtocolVersion)
+            | Error::PeerIncompatible(
+                PeerIncompatible::ServerDoesNotSupportTls12Or13
+                | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig,
+            ),
+        ) => TlsFault::Version,
+        Some(Error::AlertReceived(Alert::HandshakeFailure | Alert::InsufficientSecurity)) => {
+            TlsFault::NothingInCommon
+        }
+        Some(Error::AlertReceived(Alert::UnrecognisedName | Alert::InternalError)) if !has_certificate => {
+            TlsFault::ServerName
+        }
+        Some(error) => about_own_certificate(error).unwrap_or(TlsFault::Other),
+    }
+}
+
+fn about_own_certificate(error: &Error) -> Option<TlsFault> {
+    let Error::AlertReceived(alert) = error else { return None };
+    match alert {
+        Alert::CertificateRequired => Some(TlsFault::CertificateRequired),
+        Alert::AccessDenied
+        | Alert::BadCertificate
+        | Alert::CertificateExpired
+        | Alert::CertificateRevoked
+        | Alert::CertificateUnknown
+        | Alert::DecryptError
+        | Alert::UnknownCA
+        | Alert::UnsupportedCertificate => Some(TlsFault::CertificateRejected),
+        _ => None,
+    }
+}
+
+/// The fault in an error of a [`SecuredStream`]. It compares texts, because the h2 crate keeps nothing else.
+pub fn fault_in(error: &dyn std::error::Error) -> Option<TlsFault> {
+    let text = error.to_string();
+    TlsFault::ALL.into_iter().find(|fault| text == fault.description())
+}
+
+/// A connection whose read errors name a late [`TlsFault`]. In TLS 1.3, a server judges the client's certificate after
+/// the client has finished. In TLS 1.2, it may ask for another handshake.
+pub struct SecuredStream {
+    pub tls: BackendTlsStream,
+    /// No data has arrived since rustls refused a renegotiation.
+    has_refused: bool,
+}
+
+impl SecuredStream {
+    pub fn new(tls: BackendTlsStream) -> Self {
+        Self { tls, has_refused: false }
+    }
+
+    fn explain(&self, error: io::Error) -> io::Error {
+        let is_old = self.is_tls12();
+        let fault = match tls_error(&error) {
+            _ if self.has_refused => Some(TlsFault::Renegotiation),
+            Some(Error::AlertReceived(Alert::HandshakeFailure)) if is_old => Some(TlsFault::Renegotiation),
+            Some(Error::AlertReceived(Alert::HandshakeFailure)) => Some(TlsFault::CertificateRequired),
+            cause => cause.and_then(about_own_certificate),
+        };
+        fault.map_or(error, io::Error::other)
+    }
+
+    fn is_tls12(&self) -> bool {
+        self.tls.get_ref().1.protocol_version() == Some(ProtocolVersion::TLSv1_2)
+    }
+}
+
+impl AsyncRead for SecuredStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (was_writing, filled) = (self.tls.get_ref().1.wants_write(), buffer.filled().len());
+        match Pin::new(&mut self.tls).poll_read(cx, buffer) {
+            // rustls queues its `no_renegotiation` for the next write, but the server waits for it.
+            Poll::Pending if self.tls.get_ref().1.wants_write() => {
+                self.has_refused |= !was_writing && self.is_tls12();
+                // The next read finds a broken connection.
+                let _ = Pin::new(&mut self.tls).poll_flush(cx);
+                Poll::Pending
+            }
+            Poll::Pending => Poll::Pending,
+            Poll::Ready(Ok(())) if self.has_refused && buffer.filled().len() == filled => {
+                Poll::Ready(Err(io::Error::other(TlsFault::Renegotiation)))
+            }
+            Poll::Ready(Ok(())) => {
+                self.has_refused = false;
+                Poll::Ready(Ok(()))
+            }
+            Poll::Ready(Err(error)) => Poll::Ready(Err(self.explain(error))),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Distinguished names and general names (RFC 5280, sections 4.1.2.4 and 4.2.1.6).
+
+use portcullis_certs::keys::NameId;
+use rustls_pki_types::{IpAddr, ServerName};
+use x509_parser::prelude::FromDer;
+use x509_parser::x509::X509Name;
+
+use super::der::{self, Element};
+
+/// `id-on-SmtpUTF8Mailbox` (RFC 9598).
+const UTF8_MAILBOX: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 8, 9];
+
+/// Equal for all spellings of a name. It has a digest for each relative distinguished name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Name(Box<[[u8; 32]]>);
+
+impl Name {
+    pub fn of(name: &X509Name<'_>) -> Self {
+        Self(NameId::parts(name).collect())
+    }
+
+    pub fn read(der: &[u8]) -> Option<Self> {
+        let ([], name) = X509Name::from_der(der).ok()? else { return None };
+        Some(Self::of(&name))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn starts_with(&self, base: &Self) -> bool {
+        self.0.starts_with(&base.0)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GeneralName {
+    Email(Box<[u8]>),
+    Dns(Box<[u8]>),
+    Directory(Name),
+    Uri(Box<[u8]>),
+    /// In a constraint, the mask follows the address.
+    Address(Box<[u8]>),
+    /// Its tag and, for an `otherName`, the OID of its type. The value is never compared.
+    Other(u8, Box<[u8]>),
+}
+
+impl GeneralName {
+    pub fn read(element: Element<'_>) -> Option<Self> {
+        let bytes = || element.contents.into();
+        Some(match element.tag {
+            0x81 => Self::Email(bytes()),
+            0x82 => Self::Dns(bytes()),
+            0xa4 => Self::Directory(Name::read(element.contents)?),
+            0x86 => Self::Uri(bytes()),
+            0x87 => Self::Address(bytes()),
+            0xa0 => match *element.children()? {
+                [kind, value] if kind.contents == UTF8_MAILBOX => {
+                    Self::Email(Element::read(value.contents)?.contents.into())
+                }
+                [kind, _] => Self::Other(element.tag, kind.contents.into()),
+                _ => return None,
+            },
+            0xa3 | 0xa5 | 0x88 => Self::Other(element.tag, Box::default()),
+            _ => return None,
+        })
+    }
+
+    pub fn all(list: Element<'_>) -> Option<Vec<Self>> {
+        list.children()?.into_iter().map(Self::read).collect()
+    }
+
+    /// The names in the field `distributionPoint` of a certificate or a list of `issuer`.
+    pub fn of_distribution_point(field: Element<'_>, issuer: &Name) -> Option<Vec<Self>> {
+        let choice = Element::read(field.contents)?;
+        if choice.tag == 0xa0 {
+            return Self::all(choice);
+        }
+        let relative = Name::read(&der::encode(der::SEQUENCE, &der::encode(der::SET, choice.expect(0xa1)?)))?;
+        Some(vec![Self::Directory(Name([&*issuer.0, &*relative.0].concat().into()))])
+    }
+
+    pub fn covers(&self, server: &ServerName<'_>) -> bool {
+        match (self, server) {
+            (Self::Dns(name), ServerName::DnsName(host)) => covers(name, host.as_ref()),
+            (Self::Address(own), ServerName::IpAddress(IpAddr::V4(address))) => **own == *address.as_ref(),
+            (Self::Address(own), ServerName::IpAddress(IpAddr::V6(address))) => **own == *address.as_ref(),
+            _ => false,
+        }
+    }
+
+    pub fn is_same_kind(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Other(..), _) => self == other,
+            _ => std::mem::discriminant(self) == std::mem::discriminant(other),
+        }
+    }
+}
+
+/// Whether a name of a certificate covers `host`. A wildcard is one whole label, above at least two others (RFC 9525,
+/// section 6.3).
+fn covers(name: &[u8], host: &str) -> bool {
+    let host = host.strip_suffix('.').unwrap_or(host);
+    match (name.strip_prefix(b"*."), host.split_once('.')) {
+        (Some(parent), Some((_, of_host))) => {
+            parent.contains(&b'.') && parent.eq_ignore_ascii_case(of_host.as_bytes())
+        }
+        _ => name.eq_ignore_ascii_case(host.as_bytes()),
+    }
+}

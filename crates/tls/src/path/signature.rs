@@ -1,0 +1,154 @@
+//! Signatures of certificates, lists and handshakes. AWS-LC verifies all of them.
+
+use std::sync::OnceLock;
+
+use aws_lc_rs::digest::{self, SHA256, SHA384, SHA512};
+use portcullis_certs::ocsp::signed::Signed;
+use rustls::SignatureScheme;
+
+use super::ChainError;
+use super::der::{self, BIT_STRING, Element, OID};
+use super::pss;
+
+/// With their tags, as at the start of an `AlgorithmIdentifier`.
+const RSA: &[u8] = &[OID, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1];
+const RSA_PSS: &[u8] = &[OID, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 10];
+const MGF1: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 8];
+
+/// In bytes.
+const MODULUS: std::ops::RangeInclusive<usize> = 256..=1024;
+
+/// `rsa_pss_pss_*` (RFC 8446, section 4.2.3), which rustls has no names for.
+pub const PSS_SCHEMES: [(SignatureScheme, &digest::Algorithm); 3] = [
+    (SignatureScheme::Unknown(0x0809), &SHA256),
+    (SignatureScheme::Unknown(0x080a), &SHA384),
+    (SignatureScheme::Unknown(0x080b), &SHA512),
+];
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct PublicKey {
+    /// The contents of its `AlgorithmIdentifier`.
+    algorithm: Box<[u8]>,
+    bits: Box<[u8]>,
+}
+
+impl PublicKey {
+    /// From a `SubjectPublicKeyInfo`.
+    pub(super) fn read(der: &[u8]) -> Option<Self> {
+        let [algorithm, bits] = *Element::read(der)?.sequence()? else { return None };
+        Some(Self {
+            algorithm: algorithm.contents.into(),
+            bits: bits.expect(BIT_STRING)?.strip_prefix(&[0])?.into(),
+        })
+    }
+
+    fn is_rsa(&self) -> bool {
+        self.algorithm.starts_with(RSA) || self.algorithm.starts_with(RSA_PSS)
+    }
+
+    pub(super) fn check_size(&self) -> Result<(), ChainError> {
+        let size = || {
+            let modulus = Element::read(&self.bits)?.sequence()?.first()?.integer()?;
+            Some(modulus.strip_prefix(&[0]).unwrap_or(modulus).len())
+        };
+        if !self.is_rsa() || size().is_some_and(|size| MODULUS.contains(&size)) {
+            Ok(())
+        } else {
+            Err(ChainError::KeySize)
+        }
+    }
+
+    /// For one of [`PSS_SCHEMES`].
+    pub fn has_signed_handshake(
+        &self,
+        hash: &'static digest::Algorithm,
+        message: &[u8],
+        signature: &[u8],
+    ) -> bool {
+        let parameters = pss::Parameters { hash, mask_hash: hash, salt_length: hash.output_len() };
+        self.algorithm.starts_with(RSA_PSS)
+            && self.check_size().is_ok()
+            && pss::verify(&self.bits, parameters, message, signature)
+    }
+
+    fn verify(&self, signed: &Signed<'_>) -> Result<(), ChainError> {
+        self.check_size()?;
+        let is_valid = if let Some(parameters) = signed.algorithm.strip_prefix(RSA_PSS) {
+            let parameters = pss_parameters(parameters).ok_or(ChainError::Algorithm)?;
+            self.is_rsa() && pss::verify(&self.bits, parameters, signed.message, signed.signature)
+        } else {
+            let all = || webpki::ALL_VERIFICATION_ALGS.iter();
+            let of_key = |it: &&&dyn rustls_pki_types::SignatureVerificationAlgorithm| {
+                *it.public_key_alg_id() == *self.algorithm
+            };
+            let mut named = all().filter(|it| *it.signature_alg_id() == *signed.algorithm).peekable();
+            if named.peek().is_none() || !self.is_rsa() && all().find(of_key).is_none() {
+                return Err(ChainError::Algorithm);
+            }
+            named
+                .filter(of_key)
+                .any(|it| it.verify_signature(&self.bits, signed.message, signed.signature).is_ok())
+        };
+        if is_valid { Ok(()) } else { Err(ChainError::BadSignature) }
+    }
+}
+
+/// `RSASSA-PSS-params` (RFC 4055, section 3.1). `None` for SHA-1, which is their default.
+fn pss_parameters(der: &[u8]) -> Option<pss::Parameters> {
+    let hash_of = |identifier: Element<'_>| match identifier.sequence()?.first()?.expect(OID)? {
+        [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, number] => {
+            [&SHA256, &SHA384, &SHA512].get(usize::from(*number).checked_sub(1)?).copied()
+        }
+        _ => None,
+    };
+    let (mut hash, mut mask_hash, mut salt_length) = (None, None, 20);
+    for field in Element::read(der)?.sequence()? {
+        let value = Element::read(field.contents)?;
+        match field.tag {
+            0xa0 => hash = hash_of(value),
+            0xa1 => {
+                let [function, identifier] = *value.sequence()? else { return None };
+                mask_hash = hash_of(identifier).filter(|_| function.expect(OID) == Some(MGF1));
+            }
+            0xa2 => salt_length = value.count()?,
+            0xa3 if value.expect(der::INTEGER) == Some(&[1]) => {}
+            _ => return None,
+        }
+    }
+    Some(pss::Parameters { hash: hash?, mask_hash: mask_hash?, salt_length })
+}
+
+/// A certificate or a list that remembers its signer, so that the signature of a trusted one is verified only once.
+pub(super) struct SignedBytes {
+    der: Box<[u8]>,
+    signer: OnceLock<PublicKey>,
+}
+
+/// How many signatures may still be verified.
+pub(super) struct Signatures(pub usize);
+
+impl SignedBytes {
+    pub fn new(der: &[u8]) -> Self {
+        Self { der: der.into(), signer: OnceLock::new() }
+    }
+
+    pub fn der(&self) -> &[u8] {
+        &self.der
+    }
+
+    pub fn known_signer(&self) -> Option<&PublicKey> {
+        self.signer.get()
+    }
+
+    pub fn verify(&self, key: &PublicKey, left: &mut Signatures) -> Result<(), ChainError> {
+        if let Some(signer) = self.signer.get() {
+            return if signer == key { Ok(()) } else { Err(ChainError::BadSignature) };
+        }
+        left.0 = left.0.checked_sub(1).ok_or(ChainError::TooComplex)?;
+        key.verify(
+            &Signed::read(&self.der).ok().filter(|it| it.rest.is_empty()).ok_or(ChainError::Rejected)?,
+        )?;
+        self.signer.get_or_init(|| key.clone());
+        Ok(())
+    }
+}
