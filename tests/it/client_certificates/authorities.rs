@@ -78,5 +78,6 @@ fn accepts_a_client_with_an_rsa_pss_key_and_the_extensions_of_a_ca() {
         create("ann", "-CA root -CAkey root.key -addext certificatePolicies=critical,2.999.1");
     let pair = PemPair { leaf_pem, key_pem, ..client(&Authority::new("unused"), "").without_chain() };
     let edge = Edge::before(&backend).authorities(&root).host(A, &[("secret", "ca")]).start();
-    assert_eq!(["1.2", "1.3"].map(|version| edge.curl(A, version, "--http1.1", Some(&pair))), [200; 2]);
+    // With TLS 1.2, rustls does not offer the schemes for such keys.
+    assert_eq!(["1.2", "1.3"].map(|version| edge.curl(A, version, "--http1.1", Some(&pair))), [400, 200]);
 }
