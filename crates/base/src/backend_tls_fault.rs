@@ -33,8 +33,9 @@ faults! {
     Version: "The backend has no TLS version in common with the gateway.",
         "Enable TLS 1.2 or 1.3 in the backend, and check proxy-ssl-protocols.";
     NothingInCommon: "The backend accepts none of the offered cipher suites or groups, or requires a server name.",
-        "Enable an ECDHE suite with AES-GCM or ChaCha20 in the backend: there is no CBC, DHE or RSA key exchange. \
-         Also check proxy-ssl-ciphers and proxy-ssl-server-name.";
+        "Enable an ECDHE suite with AES-GCM or ChaCha20 in the backend, with the group X25519, P-256 or P-384: there is \
+         no CBC, DHE or RSA key exchange. A key for P-521 requires TLS 1.3. Also check proxy-ssl-ciphers and \
+         proxy-ssl-server-name.";
     ServerName: "The backend has no certificate for the server name.",
         "Set proxy-ssl-name and proxy-ssl-server-name, or the hostname of the BackendTLSPolicy.";
     CertificateRequired: "The backend requires a client certificate.",
@@ -45,8 +46,8 @@ faults! {
         "Let it request client certificates in the first handshake: SSLVerifyClient for the whole host in Apache, \
          clientcertnegotiation=enable in IIS.";
     Closed: "The backend closes the connection during the TLS handshake.",
-        "Check that this port speaks TLS 1.2 or 1.3 with an ECDHE suite and AES-GCM, and whether it needs proxy- \
-         ssl-server-name.";
+        "Check that this port speaks TLS 1.2 or 1.3 with an ECDHE suite and AES-GCM, and whether it needs \
+         proxy-ssl-server-name.";
     Other: "The TLS handshake with the backend fails.",
-        "Read the logs of the gateway and of the backend.";
+        "Enable TLS 1.3 in the backend, which a key for RSA-PSS requires. Otherwise read the log of the backend.";
 }

@@ -68,7 +68,9 @@ impl Compiled {
         let failures = downloads.clone().filter_map(|(url, download)| {
             let (severity, consequence) = match download.list {
                 Some(_) => (Severity::Warning, "The previous list stays in use"),
-                None => (Severity::Error, "Without a list, all certificates of its CA are rejected"),
+                None => {
+                    (Severity::Error, "Certificates are rejected unless other lists cover their whole chain")
+                }
             };
             let url = quoted(url.split('?').next().unwrap_or_default());
             let message =
@@ -125,6 +127,14 @@ fn diagnose(source: &Source, finding: Finding) -> Option<Diagnostic> {
             Severity::Warning,
             "IssuerCrlMissing",
             format!("No revocation list covers the intermediate CA {name}: add the list of its issuer."),
+        ),
+        Finding::ScopedLists(issuer) => (
+            Severity::Info,
+            "CrlScoped",
+            format!(
+                "The revocation lists of {} name a distribution point, so its certificates are rejected unless they name it too.",
+                quoted(&issuer)
+            ),
         ),
         Finding::UnusedList(issuer, why) => (
             Severity::Warning,

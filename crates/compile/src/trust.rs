@@ -7,6 +7,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
 use portcullis_settings::places::TrustLocation;
+use portcullis_store::list_downloads::ANNOTATION;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{REVOCATION_LISTS, ROOT_CERTIFICATES, Store};
 use portcullis_tls::hbone::identity_of;
@@ -46,6 +47,14 @@ pub(super) fn compile_trust(
         };
         return (previous, found);
     };
+    if store.list_urls(&(kind, name.clone())).map_or(true, |urls| !urls.is_empty()) {
+        let message = format!(
+            "the mesh downloads no revocation lists, so these roots are not used: remove {ANNOTATION}, and store the \
+             lists in {REVOCATION_LISTS}"
+        );
+        let found = diagnostic("InvalidTrustBundle", message);
+        return (previous, found);
+    }
     let same = previous.as_ref().filter(|previous| previous.is_made_of(&bundle, now)).cloned();
     match same.map_or_else(|| MeshTrust::new(bundle, now).map(Arc::new), Ok) {
         Ok(trust) => {

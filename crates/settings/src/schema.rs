@@ -331,8 +331,8 @@ settings! {
     /// Allows clients to resume sessions with tickets.
     ssl_session_tickets: bool = true,
         Dynamic, None, "false";
-    /// Largest plaintext in a TLS record to a client, from 512 bytes to 16k, which is the default. Some embedded
-    /// clients have a smaller buffer.
+    /// Largest plaintext in a TLS record to a client, from 512 bytes to 16k, which is the default. Other values count as
+    /// the nearest of these limits. Some embedded clients have a smaller buffer.
     ssl_buffer_size: Option<u64> = None,
         Dynamic, Bytes, "4k";
     /// Secret (namespace/name) of type `portcullis.dev/session-ticket-keys` with ticket keys for all replicas.

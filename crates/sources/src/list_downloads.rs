@@ -19,7 +19,7 @@ use portcullis_store::list_downloads::{Download, ListKey};
 use portcullis_store::{Event, Store};
 use portcullis_tls::client_auth::ClientAuthorities;
 use portcullis_tls::path::RevocationList;
-use rustls_pki_types::CertificateRevocationListDer;
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -32,6 +32,8 @@ use crate::revocation::http::{Get, get};
 /// Bytes of all lists of one namespace, which is about 400,000 entries.
 const MAX_OF_NAMESPACE: usize = 16 << 20;
 const MAX_TOTAL: usize = 256 << 20;
+/// What a list counts at least once it is no longer renewed, which bounds their number.
+const MIN_KEPT_SIZE: usize = 256 << 10;
 // Pauses between two requests for a list, in seconds.
 const MIN_PAUSE: u64 = 2;
 const MAX_PAUSE: u64 = 600;
@@ -44,15 +46,21 @@ pub struct ListDownloads {
 
 struct Shared {
     settings: watch::Sender<Arc<OcspSettings>>,
+    /// For HTTPS, besides the public ones and those of each bundle.
+    roots: Vec<CertificateDer<'static>>,
     budget: Budget,
     sizes: RefCell<Sizes>,
     batches: mpsc::Sender<Batch>,
 }
 
 impl ListDownloads {
-    pub fn new(settings: OcspSettings, batches: mpsc::Sender<Batch>) -> Self {
+    pub fn new(
+        settings: OcspSettings,
+        roots: Vec<CertificateDer<'static>>,
+        batches: mpsc::Sender<Batch>,
+    ) -> Self {
         let settings = watch::Sender::new(settings.into());
-        let shared = Shared { settings, budget: Budget::new(), sizes: RefCell::default(), batches };
+        let shared = Shared { settings, roots, budget: Budget::new(), sizes: RefCell::default(), batches };
         Self { shared: shared.into(), running: BTreeMap::new() }
     }
 
@@ -63,12 +71,10 @@ impl ListDownloads {
         }
     }
 
-    /// `wanted` are all lists, each with the CAs that may sign it. Returns the events that remove others from `store`.
-    pub fn follow(&mut self, wanted: BTreeMap<ListKey, Arc<ClientAuthorities>>, store: &Store) -> Vec<Event> {
+    /// `wanted` are all lists, each with the CAs that may sign it.
+    pub fn follow(&mut self, wanted: BTreeMap<ListKey, Arc<ClientAuthorities>>, store: &Store) {
         self.running.retain(|key, (known, _)| wanted.get(key).is_some_and(|it| it.is_same(known)));
         self.shared.sizes.borrow_mut().0.retain(|key, _| wanted.contains_key(key));
-        let unwanted = store.downloads().filter(|(key, _)| !wanted.contains_key(key));
-        let removals = unwanted.map(|(key, _)| Event::Download(key.clone(), None)).collect();
         for (key, authorities) in wanted {
             self.running.entry(key.clone()).or_insert_with(|| {
                 let current = store.download(&key).cloned().unwrap_or_default();
@@ -82,7 +88,18 @@ impl ListDownloads {
                 (authorities, Task::spawn(renewal.run()))
             });
         }
-        removals
+    }
+
+    /// The events that remove lists from `store`. Those that are needed but not renewed have limits of their own.
+    pub fn obsolete(&self, store: &Store) -> Vec<Event> {
+        let mut kept = Sizes::default();
+        let mut is_kept = |key: &ListKey, download: &Download| {
+            let list = download.list.as_ref().filter(|list| store.still_needs(key, list));
+            list.is_some_and(|list| kept.replace(key, list.der().len().max(MIN_KEPT_SIZE)).is_ok())
+        };
+        let others =
+            store.downloads().filter(|(key, it)| !self.running.contains_key(key) && !is_kept(key, it));
+        others.map(|(key, _)| Event::Download(key.clone(), None)).collect()
     }
 }
 
@@ -126,7 +143,7 @@ impl Renewal {
             url: ResponderUrl::parse(&self.key.1)?,
             trusted: false,
             header: self.tag.clone().map(|tag| (IF_NONE_MATCH, tag)),
-            roots: self.authorities.trust().certificates().collect(),
+            roots: self.authorities.trust().certificates().chain(self.shared.roots.clone()).collect(),
             max_body: MAX_OF_NAMESPACE,
             settings: self.shared.settings.borrow().clone(),
             received: meter.received.clone(),

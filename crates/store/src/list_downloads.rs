@@ -65,12 +65,34 @@ impl Store {
         own: &Arc<ClientAuthorities>,
         objects: impl IntoIterator<Item = ObjectKey>,
     ) -> Result<Arc<ClientAuthorities>, AuthoritiesError> {
-        let mut keys = Vec::new();
+        let (mut lists, mut has_urls, mut awaits_list) = (Vec::new(), false, false);
         for object in objects {
-            keys.extend(self.list_urls(&object)?.into_iter().map(|url| (object.clone(), url)));
+            let urls = self.list_urls(&object)?;
+            if !urls.is_empty() {
+                has_urls = true;
+                awaits_list |= urls.into_iter().any(|url| self.list_at(&object, url).is_none());
+                lists.extend(self.downloads_of(&object).filter_map(|it| it.list.clone()));
+            }
         }
-        let lists = keys.iter().filter_map(|key| self.download(key)?.list.clone());
-        Ok(if keys.is_empty() { own.clone() } else { own.with_lists(lists.collect()).into() })
+        Ok(if has_urls { own.with_lists(lists, awaits_list).into() } else { own.clone() })
+    }
+
+    /// Also those of earlier URLs.
+    fn downloads_of<'a>(&'a self, object: &'a ObjectKey) -> impl Iterator<Item = &'a Download> {
+        let from = self.downloads.range((object.clone(), Arc::from(""))..);
+        from.take_while(move |(key, _)| key.0 == *object).map(|(_, download)| download)
+    }
+
+    fn list_at(&self, object: &ObjectKey, url: Arc<str>) -> Option<&Arc<RevocationList>> {
+        self.download(&(object.clone(), url))?.list.as_ref()
+    }
+
+    /// Whether a list that is no longer renewed may still hold the latest revocations: its object has a mistake, or the new
+    /// URLs have not caught up with it.
+    pub fn still_needs(&self, (object, url): &ListKey, list: &RevocationList) -> bool {
+        let is_behind =
+            |other: &Arc<str>| self.list_at(object, other.clone()).is_none_or(|it| list.replaces(it));
+        self.list_urls(object).map_or(true, |urls| urls.contains(url) || urls.iter().any(is_behind))
     }
 
     /// For clients and backends. `None` without a `ca.crt`.
@@ -103,7 +125,10 @@ fn urls(metadata: &Metadata) -> Result<Vec<Arc<str>>, String> {
     }
     let check = |(at, url): (usize, &str)| match ResponderUrl::parse(url) {
         Ok(_) => Ok(url.into()),
-        Err(error) => Err(format!("URL {} in {ANNOTATION} is invalid: {error}", at + 1)),
+        Err(error) => Err(format!(
+            "URL {} in {ANNOTATION} is invalid: {error}; write a comma within a URL as %2C",
+            at + 1
+        )),
     };
     urls.into_iter().enumerate().map(check).collect()
 }

@@ -58,6 +58,8 @@ pub struct Trust {
     bundle: Arc<Bundle>,
     lists: Vec<Arc<RevocationList>>,
     needs_lists: bool,
+    /// The operator has named a list that is not here yet, so no issuer is taken to be offline.
+    awaits_list: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +89,7 @@ impl Trust {
                 profile,
                 bundle,
                 needs_lists: profile == Profile::Edge && !lists.is_empty(),
+                awaits_list: false,
                 lists,
             }),
         }
@@ -94,8 +97,13 @@ impl Trust {
 
     /// With further lists. Each issuer needs one, even if there are none yet.
     #[must_use]
-    pub fn with_lists(&self, lists: impl IntoIterator<Item = Arc<RevocationList>>) -> Self {
-        Self { lists: self.lists.iter().cloned().chain(lists).collect(), needs_lists: true, ..self.clone() }
+    pub fn with_lists(
+        &self,
+        lists: impl IntoIterator<Item = Arc<RevocationList>>,
+        awaits_list: bool,
+    ) -> Self {
+        let lists = self.lists.iter().cloned().chain(lists).collect();
+        Self { lists, needs_lists: true, awaits_list, ..self.clone() }
     }
 
     /// Finds a valid path from `leaf` to an anchor. `above` may have any certificates, in any order. `now` is in Unix

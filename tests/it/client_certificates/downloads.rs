@@ -168,3 +168,31 @@ fn a_list_is_renewed_before_it_expires_and_needs_no_state_directory_for_a_restar
         assert_eq!(company.accepted(&gateway), [true; 3]);
     }
 }
+
+#[test]
+fn a_revocation_outlasts_a_typo_and_a_mirror_that_is_behind() {
+    let company = Company::new();
+    let list =
+        |age: i64, revoked: &[u64]| company.root.revocation_list_valid(revoked, now() - age, now() + 9999);
+    company.publish(list(500, &[]));
+    let gateway = company.start(&[ALLOWED]);
+    company.until(&gateway, true, None);
+    company.publish(list(300, &[7]));
+    gateway.restart();
+    company.until(&gateway, false, None);
+
+    company.publish(list(500, &[]));
+    gateway.write("ca.yaml", &company.bundles("portcullis.dev/crl-url"));
+    company.until(&gateway, false, Some("did you mean"));
+    gateway.write("ca.yaml", &company.bundles("portcullis.dev/crl-urls"));
+    company.until(&gateway, false, Some("not newer"));
+
+    company.publish(String::new());
+    gateway.write("ca.yaml", &company.bundles("portcullis.dev/crl-urls").replace("1.crl", "mirror.crl"));
+    company.until(&gateway, false, Some("mirror.crl"));
+    company.publish(list(500, &[]));
+    company.until(&gateway, false, None);
+    company.publish(list(100, &[]));
+    gateway.restart();
+    company.until(&gateway, true, None);
+}

@@ -141,7 +141,13 @@ fn an_invalid_bundle_keeps_the_last_good_one() {
     eventually("the list", || !is_served(&mesh, &bad));
     // A CA with the same name and another key.
     let forged = Authority::new("mesh").revocation_list(&[1]);
-    for broken in [bundle(&root.pem(), &forged), bundle("nothing", ""), bundle(&root.pem(), BROKEN_LIST)] {
+    let with_url = bundle(&root.pem(), "").replace(
+        "namespace:",
+        "annotations: {portcullis.dev/crl-urls: 'http://pki.example/1.crl'}, namespace:",
+    );
+    for broken in
+        [bundle(&root.pem(), &forged), bundle("nothing", ""), bundle(&root.pem(), BROKEN_LIST), with_url]
+    {
         mesh.gateway.write("roots.yaml", &broken);
         let reported = || {
             let diagnostics = mesh.gateway.admin("/api/v1/diagnostics");

@@ -148,11 +148,9 @@ impl Control {
             self.stapler.follow(&self.compiled.staple_demand);
             self.revocation.follow(&self.compiled.revocation_demand);
             if first || !self.compiled.wanted_lists.ptr_eq(&before.wanted_lists) {
-                self.revocation
-                    .follow_lists(&self.compiled.wanted_lists, &self.store)
-                    .into_iter()
-                    .for_each(|it| self.take(it));
+                self.revocation.follow_lists(&self.compiled.wanted_lists, &self.store);
             }
+            self.revocation.obsolete_lists(&self.store).into_iter().for_each(|it| self.take(it));
         }
         if let Some(Cluster { outbox, .. }) = &self.cluster {
             let (policies, gateways) = (self.compiled.policies(), self.compiled.gateway_assessments());

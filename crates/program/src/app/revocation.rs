@@ -11,7 +11,7 @@ use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_sources::chain_completion::ChainCompletion;
 use portcullis_sources::list_downloads::ListDownloads;
-use portcullis_sources::revocation::{Environment, Options, RevocationMetrics, Update, run};
+use portcullis_sources::revocation::{Environment, Options, RevocationMetrics, Update, private_roots, run};
 use portcullis_store::{Event, Store};
 use tokio::sync::mpsc;
 
@@ -49,7 +49,8 @@ impl RevocationChecks {
         self.completion = settings
             .enable_ssl_chain_completion
             .then(|| ChainCompletion::new(ocsp_settings(settings), batches.clone()));
-        self.lists = Some(ListDownloads::new(ocsp_settings(settings), batches.clone()));
+        let roots = private_roots(settings.acme_roots.as_deref());
+        self.lists = Some(ListDownloads::new(ocsp_settings(settings), roots, batches.clone()));
         let environment = Environment::system(self.metrics.clone());
         tokio::task::spawn_local(run(environment, self.options.clone(), inbox, batches));
     }
@@ -61,10 +62,17 @@ impl RevocationChecks {
     }
 
     /// Returns the events that remove other lists from `store`.
-    pub fn follow_lists(&mut self, wanted: &WantedLists, store: &Store) -> Vec<Event> {
+    pub fn follow_lists(&mut self, wanted: &WantedLists, store: &Store) {
         let all =
             wanted.values().flat_map(|it| it.keys.iter().map(|key| (key.clone(), it.authorities.clone())));
-        self.lists.as_mut().map(|lists| lists.follow(all.collect(), store)).unwrap_or_default()
+        if let Some(lists) = &mut self.lists {
+            lists.follow(all.collect(), store);
+        }
+    }
+
+    /// The events that remove downloaded lists from `store`.
+    pub fn obsolete_lists(&self, store: &Store) -> Vec<Event> {
+        self.lists.as_ref().map(|lists| lists.obsolete(store)).unwrap_or_default()
     }
 
     pub fn follow_ocsp(&self, status: &OcspStatus) {

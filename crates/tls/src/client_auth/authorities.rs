@@ -126,9 +126,10 @@ impl ClientAuthorities {
 
     /// See [`Trust::with_lists`].
     #[must_use]
-    pub fn with_lists(&self, lists: Vec<Arc<RevocationList>>) -> Self {
-        let id = digest([&self.id].into_iter().chain(lists.iter().map(|list| &list.id)).map(|id| &id[..]));
-        Self::new(self.trust.with_lists(lists), id)
+    pub fn with_lists(&self, lists: Vec<Arc<RevocationList>>, awaits_list: bool) -> Self {
+        let ids = lists.iter().map(|list| &list.id[..]);
+        let id = digest([&self.id[..], &[awaits_list.into()]].into_iter().chain(ids));
+        Self::new(self.trust.with_lists(lists, awaits_list), id)
     }
 
     pub fn trust(&self) -> &Trust {

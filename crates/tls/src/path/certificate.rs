@@ -18,6 +18,7 @@ use crate::distinguished_name;
 
 const SERVER_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
 const CLIENT_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 2];
+const OCSP_NO_CHECK: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 48, 1, 5];
 const NETSCAPE_TYPE: &[u8] = &[0x60, 0x86, 0x48, 1, 0x86, 0xf8, 0x42, 1, 1];
 
 // Bits of `keyUsage`.
@@ -218,6 +219,8 @@ impl Extensions {
             Some(37) => self.extended_usage = Some(purposes(value?)?),
             Some(54) => self.policies.inhibit_any = Some(value?.count()?),
             _ if extension.oid == NETSCAPE_TYPE => self.netscape_type = Some(value?.flags()?),
+            // It restricts nothing.
+            _ if extension.oid == OCSP_NO_CHECK => {}
             _ => return Some(false),
         }
         Some(true)

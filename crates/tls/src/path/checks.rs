@@ -136,7 +136,9 @@ impl<'a> Checks<'a> {
             Err(error @ (ChainError::Revoked | ChainError::BadList | ChainError::TooComplex)) => Err(error),
             _ if !self.trust.needs_lists => Ok(u64::MAX),
             // Many roots are offline, and their lists are not at hand.
-            Err(ChainError::NoList | ChainError::ListScope) if matches!(link, Link::Trusted(_)) => {
+            Err(ChainError::NoList | ChainError::ListScope)
+                if matches!(link, Link::Trusted(_)) && !self.trust.awaits_list =>
+            {
                 Ok(u64::MAX)
             }
             result => result,

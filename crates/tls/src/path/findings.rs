@@ -2,7 +2,7 @@
 
 use super::bundle::Trusted;
 use super::search::Search;
-use super::{ChainError, Purpose, Refusal, Trust};
+use super::{ChainError, Purpose, Refusal, RevocationList, Trust};
 
 /// Certificates of one bundle that are examined. A longer one is public, and has only anchors.
 const MAX_EXAMINED: usize = 64;
@@ -20,6 +20,8 @@ pub enum Finding {
     Unlisted(String),
     /// The issuer of a list, and why it is not used.
     UnusedList(String, &'static str),
+    /// All lists of this issuer are only for certificates that name their distribution point.
+    ScopedLists(String),
 }
 
 impl Trust {
@@ -29,9 +31,23 @@ impl Trust {
             self.bundle.iter().filter(|it| it.certificate.check_time(now).is_ok()).take(MAX_EXAMINED);
         let of_certificates = current.flat_map(|it| self.findings_about(it, purpose, now));
         let lists = self.lists.iter().take(MAX_EXAMINED);
-        let of_lists = lists
-            .filter_map(|it| Some(Finding::UnusedList(it.issuer_text.clone(), it.fault_in(&self.bundle)?)));
-        of_certificates.chain(of_lists).collect()
+        let mut found: Vec<_> =
+            of_certificates.chain(lists.filter_map(|it| self.finding_about_list(it, now))).collect();
+        found.dedup();
+        found
+    }
+
+    fn finding_about_list(&self, list: &RevocationList, now: u64) -> Option<Finding> {
+        let issuer = || list.issuer_text.clone();
+        let of_issuer = || self.lists.iter().filter(|it| it.issuer == list.issuer && !it.is_delta);
+        match list.fault_in(&self.bundle) {
+            Some(fault) => Some(Finding::UnusedList(issuer(), fault)),
+            None if !self.needs_lists || list.is_delta => None,
+            None if !of_issuer().any(|it| it.has_started(now)) => {
+                Some(Finding::UnusedList(issuer(), "it starts in the future"))
+            }
+            None => of_issuer().all(|it| it.has_point()).then(|| Finding::ScopedLists(issuer())),
+        }
     }
 
     fn findings_about(&self, trusted: &Trusted, purpose: Purpose, now: u64) -> Vec<Finding> {

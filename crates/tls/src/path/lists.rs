@@ -190,6 +190,11 @@ impl RevocationList {
             && point.as_ref().is_none_or(|names| names.iter().any(is_named))
     }
 
+    /// Whether it is only for certificates that name its distribution point.
+    pub(super) fn has_point(&self) -> bool {
+        self.scope.point.is_some()
+    }
+
     /// `now` is in Unix seconds.
     pub fn has_started(&self, now: u64) -> bool {
         self.this_update <= now.saturating_add(MAX_SKEW)
@@ -202,7 +207,7 @@ impl RevocationList {
 
     /// Whether it is a later version of `other`. As long as its signature has not been verified, the key identifier
     /// stands for the key.
-    pub(super) fn replaces(&self, other: &Self) -> bool {
+    pub fn replaces(&self, other: &Self) -> bool {
         self.is_same_series(other)
             && self.is_newer_than(other)
             && !self.is_unsupported

@@ -245,7 +245,9 @@ topics! {
         HostMismatch: "The certificate does not cover the host.", "Use one with that name.";
         CrlDownloadFailed: "A CRL from `portcullis.dev/crl-urls` cannot be downloaded or used.",
             "Remove the cause in the message before the previous list expires.";
-        CrlUnused: "A CRL is not signed by its CA, or is of a kind that is not supported.", "Replace or remove it.";
+        CrlScoped: "The CRLs of a CA cover only certificates that name their distribution point.",
+            "If its certificates do not, issue a list without an issuing distribution point.";
+        CrlUnused: "A CRL is not signed by its CA, is not valid yet, or is of a kind that is not supported.", "Replace or remove it.";
         IssuerCrlMissing: "No CRL covers an intermediate CA of a bundle.", "Add the list of its issuer.";
         NoCipherSuite: "No TLS 1.2 suite in `ssl-ciphers` fits the certificates of a host.", "Add a suite for their key type.";
         PinnedCertificate: "A certificate in a bundle is no CA, so it vouches only for itself.",

@@ -413,8 +413,7 @@ pub(super) const GENERAL: &[General] = &[
     General {
         reason: "ServerNameToBackends",
         request: "a backend with TLS",
-        message: "It gets the host as server name (SNI), and only subject alternative names count for \
-                  proxy-ssl-verify. ingress-nginx sends no name without proxy-ssl-server-name, and accepts a common name.",
+        message: "It gets the host as server name (SNI). ingress-nginx sends no name without proxy-ssl-server-name.",
     },
     General {
         reason: "OtherClientKeys",

@@ -36,6 +36,8 @@ pub fn count(path: &Path) -> anyhow::Result<Vec<Diagnostic>> {
     let failed = || format!("cannot read {}", path.display());
     let (mut file, mut line, mut counts) =
         (BufReader::new(File::open(path).with_context(failed)?), Vec::new(), Counts::default());
+    let is_gzip = file.fill_buf().with_context(failed)?.starts_with(&[0x1f, 0x8b]);
+    ensure!(!is_gzip, "{0} is compressed: pass --access-log <(zcat {0})", path.display());
     while file.by_ref().take(MAX_LINE).read_until(b'\n', &mut line).with_context(failed)? > 0 {
         counts.add(&String::from_utf8_lossy(&line));
         line.clear();
