@@ -304,13 +304,12 @@ fn reads_mounted_config_maps() {
 }
 
 #[test]
-fn symlink_loops_are_an_error() {
+fn a_loop_of_links_is_read_once() {
     let versions = Versions::new();
-    let folder = versions.0.path().join("new");
-    std::os::unix::fs::symlink(".", folder.join("again")).unwrap();
+    let before = versions.diff_folders();
+    std::os::unix::fs::symlink(".", versions.0.path().join("new/again")).unwrap();
     let answer = versions.diff_folders();
-    assert_eq!(answer.code(), Some(1));
-    assert!(answer.error().contains("nested folders"), "{}", answer.error());
+    assert_eq!((answer.code(), answer.out()), (Some(0), before.out()));
 }
 
 #[test]

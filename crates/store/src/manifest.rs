@@ -3,6 +3,7 @@
 //! Messages of the YAML parser can quote Secrets, so errors have texts of their own.
 
 mod expansion;
+pub mod files;
 mod mistakes;
 mod plain;
 

@@ -55,8 +55,6 @@ pub enum DiffError {
     Yaml { file: PathBuf, line: u64 },
     #[error("{}: a document has no {missing}", file.display())]
     MissingField { file: PathBuf, missing: &'static str },
-    #[error("{}: more than {} nested folders", .0.display(), objects::MAX_DEPTH)]
-    TooDeep(PathBuf),
     #[error(transparent)]
     Settings(#[from] LoadError),
     #[error(transparent)]

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_store::manifest::files::MAX_DEPTH;
 
 use super::diagnostics::file_error;
 use super::read::{UNREADABLE, found};
@@ -26,8 +27,6 @@ use super::strays::misnamed;
 use super::unit::{Place, Unit, is_hidden};
 use super::watch::{WatchError, Watcher};
 
-/// Maximum depth of folders below a root.
-const MAX_DEPTH: usize = 16;
 /// Limit for warnings about folders without a watch: if the system limit is reached, thousands can be affected.
 const MAX_REPORTED: usize = 20;
 

@@ -9,12 +9,10 @@ use std::sync::LazyLock;
 
 use portcullis_base::diagnostics::Severity;
 use portcullis_base::text;
+pub use portcullis_store::manifest::files::MAX_FILE_SIZE;
 use zeroize::Zeroizing;
 
 use super::unit::Unit;
-
-/// In bytes.
-pub const MAX_FILE_SIZE: u64 = 8 << 20;
 
 /// Digest of the device, inode, size and times of a file, to detect changes without reading it. The time of the last
 /// status change also covers files that are written with an old modification time.

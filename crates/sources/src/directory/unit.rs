@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use portcullis_certs::keys::Part;
+pub use portcullis_store::manifest::files::is_hidden;
 use portcullis_store::manifest::has_manifest_extension;
 use portcullis_store::objects::PairFields;
 
@@ -146,11 +147,6 @@ pub fn is_ca_bundle(path: &Path) -> bool {
             ("chain", "pem") | ("ca", "pem" | "cer" | "crt") | (_, "ca-bundle")
         )
     })
-}
-
-/// Hidden files, which include swap files of editors and the internal folders of mounted volumes.
-pub fn is_hidden(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
 /// The symbolic link that is replaced when a mounted volume is updated.

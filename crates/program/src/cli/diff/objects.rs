@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use portcullis_base::text;
 use portcullis_sources::directory::content::SETTINGS_FILES;
+use portcullis_store::manifest::files::Listing;
 use portcullis_store::manifest::{Expansion, has_manifest_extension};
 use portcullis_store::objects::ObjectName;
 use serde::Serialize;
@@ -55,36 +56,20 @@ enum Kind {
 
 const COMPILED_POLICY: &str = "Authorization";
 
-/// Also stops symlink loops.
-pub(super) const MAX_DEPTH: usize = 16;
-
 impl Folder {
-    /// Reads all files below `path` except hidden ones. These include the folders of volumes mounted by the kubelet,
-    /// whose files are also available through symlinks.
-    pub fn read(path: &Path) -> Result<Self, DiffError> {
-        let mut folder = Self::default();
-        folder.read_below(path, path, 0)?;
-        Ok(folder)
-    }
-
-    fn read_below(&mut self, root: &Path, path: &Path, depth: usize) -> Result<(), DiffError> {
-        let unreadable = |source| DiffError::Read { path: path.to_owned(), source };
-        if depth > MAX_DEPTH {
-            return Err(DiffError::TooDeep(path.to_owned()));
+    pub fn read(root: &Path) -> Result<Self, DiffError> {
+        let (mut folder, Listing { files, unreadable }) = (Self::default(), Listing::of([root]));
+        if let Some((path, source)) = unreadable.into_iter().next() {
+            return Err(DiffError::Read { path, source });
         }
-        for entry in std::fs::read_dir(path).map_err(unreadable)? {
-            let entry = entry.map_err(unreadable)?;
-            let (name, path) = (entry.file_name(), entry.path());
-            let Some(name) = name.to_str().filter(|name| !name.starts_with('.')) else { continue };
-            if path.is_dir() {
-                self.read_below(root, &path, depth + 1)?;
-            } else if depth == 0 && SETTINGS_FILES.contains(&name) {
-                self.settings = Some(path);
+        for path in files {
+            if SETTINGS_FILES.iter().any(|name| root.join(name) == path) {
+                folder.settings = Some(path);
             } else {
-                self.read_file(root, &path)?;
+                folder.read_file(root, &path)?;
             }
         }
-        Ok(())
+        Ok(folder)
     }
 
     fn read_file(&mut self, root: &Path, path: &Path) -> Result<(), DiffError> {

@@ -1,7 +1,6 @@
 //! Reads policy documents from files, directories and standard input.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +10,8 @@ use portcullis_base::diagnostics::{DUPLICATE, Diagnostic, ObjectRef, Severity};
 use portcullis_base::document::Element;
 use portcullis_base::text;
 use portcullis_snapshot::policies::{Authorization, Scope};
-use portcullis_store::manifest::{Expansion, has_manifest_extension};
+use portcullis_store::manifest::Expansion;
+use portcullis_store::manifest::files::Listing;
 use portcullis_store::objects::{
     AuthorizationPolicy, Decoded, Diagnostics, Kind, Metadata, Object, ObjectName, PeerAuthentication,
     policy_document,
@@ -76,20 +76,11 @@ fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let mut files = Vec::new();
-    let entries = fs::read_dir(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<anyhow::Result<Vec<_>>>()?;
-    paths.sort();
-    for path in paths {
-        let hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-
-        if !hidden && !path.is_symlink() && path.is_dir() {
-            files.extend(self::files(&path)?);
-        } else if !hidden && has_manifest_extension(&path) {
-            files.push(path);
-        }
+    let mut listing = Listing::of([path]);
+    match listing.unreadable.pop() {
+        Some((path, error)) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+        None => Ok(listing.manifests().cloned().collect()),
     }
-    Ok(files)
 }
 
 struct Reading<'a> {

@@ -1,0 +1,84 @@
+//! Which files of a folder are read. The gateway follows these rules event by event; all other readers use [`Listing`].
+
+use std::collections::{HashSet, VecDeque};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::has_manifest_extension;
+
+/// Levels of folders below a root.
+pub const MAX_DEPTH: usize = 16;
+/// In bytes.
+pub const MAX_FILE_SIZE: u64 = 8 << 20;
+
+/// Hidden files include swap files of editors and the internal folders of mounted volumes.
+pub fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+}
+
+/// The files below some roots. Symbolic links are followed, and each folder is read once, if possible without a link.
+#[derive(Debug, Default)]
+pub struct Listing {
+    /// Sorted within each root.
+    pub files: Vec<PathBuf>,
+    /// Folders whose files are unknown.
+    pub unreadable: Vec<(PathBuf, io::Error)>,
+}
+
+impl Listing {
+    /// A root can also be a file.
+    pub fn of<'a>(roots: impl IntoIterator<Item = &'a Path>) -> Self {
+        let (mut listing, mut seen) = (Self::default(), HashSet::new());
+        for root in roots {
+            let start = listing.files.len();
+            let mut pending = VecDeque::from([(root.to_owned(), 0)]);
+            while let Some((path, depth)) = pending.pop_front() {
+                match listing.visit(&path, depth, &mut seen) {
+                    Ok(below) => below.into_iter().for_each(|path| {
+                        if path.is_symlink() {
+                            pending.push_back((path, depth + 1))
+                        } else {
+                            pending.push_front((path, depth + 1))
+                        }
+                    }),
+                    // It was deleted meanwhile, or is a link to nothing.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound && depth > 0 => {}
+                    Err(error) => listing.unreadable.push((path, error)),
+                }
+            }
+            listing.files.get_mut(start..).unwrap_or_default().sort();
+        }
+        listing
+    }
+
+    pub fn manifests(&self) -> impl Iterator<Item = &PathBuf> {
+        self.files.iter().filter(|path| has_manifest_extension(path))
+    }
+
+    /// Returns the entries of a folder.
+    fn visit(
+        &mut self,
+        path: &Path,
+        depth: usize,
+        seen: &mut HashSet<(u64, u64)>,
+    ) -> io::Result<Vec<PathBuf>> {
+        let metadata = fs::metadata(path)?;
+        if metadata.is_file() {
+            self.files.push(path.to_owned());
+        }
+        if !metadata.is_dir() || !seen.insert((metadata.dev(), metadata.ino())) {
+            return Ok(Vec::new());
+        }
+        if depth > MAX_DEPTH {
+            return Err(io::Error::other(format!(
+                "the folder is more than {MAX_DEPTH} levels below the root"
+            )));
+        }
+        let mut entries =
+            fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+        entries.retain(|path| !is_hidden(path));
+        entries.sort();
+        Ok(entries)
+    }
+}
