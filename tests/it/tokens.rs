@@ -28,7 +28,7 @@ impl Issuer {
         Self::with_tls(None)
     }
 
-    fn with_tls(pair: Option<&PemPair>) -> Self {
+    pub fn with_tls(pair: Option<&PemPair>) -> Self {
         let (signer, origin) =
             (Signer::new("first"), if pair.is_some() { "https://localhost" } else { "http://127.0.0.1" });
         let published = Arc::new(Mutex::new(Some(signer.key_set())));
@@ -60,7 +60,11 @@ impl Issuer {
     }
 
     pub fn token(&self, changes: Value) -> String {
-        self.signer.sign(&self.claims(changes))
+        self.sign(&self.claims(changes))
+    }
+
+    pub fn sign(&self, claims: &Value) -> String {
+        self.signer.sign(claims)
     }
 
     pub fn key_set(&self) -> String {

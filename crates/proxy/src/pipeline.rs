@@ -44,6 +44,7 @@ use http::{HeaderValue, Version};
 use portcullis_base::message::{Request, Response};
 use portcullis_base::work::{self, Allowance};
 use portcullis_net::relay::Relay;
+use portcullis_snapshot::hosts::RouteAction;
 
 use self::accel::Accel;
 use self::access::Admitted;
@@ -172,6 +173,11 @@ async fn decide(
         Ok(Selection::NeedsFilters(due)) => Box::pin(select_after_filters(due, request, context)).await,
         Err(refusal) => Err(refusal),
     };
+    let is_refused = |it: &Matched| matches!(it.route.action, RouteAction::Refuse(_));
+    // Only the rules of a served route say where a token can be.
+    if context.connection.tunnel.is_some() && selected.as_ref().ok().is_none_or(is_refused) {
+        route::withhold_unrouted(context);
+    }
     let matched = match selected {
         Ok(matched) => matched,
         Err(refusal) => {

@@ -7,7 +7,7 @@ use portcullis_tokens::keys::KeySet;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Provider {
-    /// Must equal the `iss` claim.
+    /// Must equal the `iss` claim. Only at a waypoint can it be empty, which accepts any.
     pub issuer: Box<str>,
     /// Of the object that names it. Namespaces never share fetched keys, so none can supply those of another.
     pub namespace: Arc<str>,

@@ -1,14 +1,18 @@
 //! JSON Web Tokens: on routes that require one (`jwt-issuer`), and at a waypoint (`RequestAuthentication`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::HeaderName;
 use http::header::{AUTHORIZATION, COOKIE};
 use portcullis_tokens::claims::ClaimName;
 use portcullis_tokens::rules::ClaimRules;
-use portcullis_tokens::token::Audiences;
+use portcullis_tokens::token::{Audiences, Expected, Expiry};
 
 use super::providers::Provider;
+
+/// The query parameter of RFC 6750, section 2.3.
+pub const ACCESS_TOKEN: &str = "access_token";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TokenAuth {
@@ -41,14 +45,17 @@ pub struct MeshTokens {
     pub consumed: Box<[HeaderName]>,
     /// Those, and the fields that some rule writes.
     pub reserved: Box<[HeaderName]>,
+    /// The query parameters in which some rule reads its token.
+    pub parameters: Box<[Box<str>]>,
 }
 
 /// An entry of `jwtRules`, without its issuer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TokenUsage {
     pub audiences: Audiences,
-    /// Never empty.
     pub sources: Box<[TokenSource]>,
+    /// `fromParams`.
+    pub parameters: Box<[Box<str>]>,
     /// `forwardOriginalToken`.
     pub is_forwarded: bool,
     /// `outputPayloadToHeader`.
@@ -71,6 +78,13 @@ impl TokenSource {
     }
 }
 
+impl TokenUsage {
+    pub fn expected<'a>(&'a self, provider: &'a Provider) -> Expected<'a> {
+        let issuer = Some(&*provider.issuer).filter(|issuer| !issuer.is_empty());
+        Expected { issuer, audiences: &self.audiences, expiry: Expiry::Lenient }
+    }
+}
+
 impl MeshTokens {
     pub fn new(rules: Box<[(Arc<Provider>, TokenUsage)]>) -> Self {
         let usages = rules.iter().map(|(_, usage)| usage);
@@ -78,7 +92,13 @@ impl MeshTokens {
         let written = usages.flat_map(|it| it.fields.iter().map(|(name, _)| name).chain(&it.payload_field));
         let (written, read) = (distinct(written), distinct(sources.filter_map(TokenSource::field)));
         let consumed: Box<[_]> = read.into_iter().filter(|name| !written.contains(name)).collect();
-        Self { reserved: [&*consumed, &written].concat().into(), consumed, rules }
+        let parameters = BTreeSet::from_iter(rules.iter().flat_map(|(_, usage)| usage.parameters.clone()));
+        Self {
+            reserved: [&*consumed, &written].concat().into(),
+            consumed,
+            parameters: parameters.into_iter().collect(),
+            rules,
+        }
     }
 
     /// Whether a field can have a token, or is an output of some rule.

@@ -310,6 +310,8 @@ impl Store {
 
     pub(super) fn touch_secret(&mut self, secret: &ObjectName) {
         self.touch_references(Kind::Secret, secret);
+        self.changes.policies |=
+            self.request_authentications.active().any(|it| it.ca_secret().as_ref() == Some(secret));
         let pem_hosts = self.secrets.get(secret).map(|secret| pem_hosts(secret));
         self.changes.certificates.extend(pem_hosts.into_iter().flatten());
         self.changes.secrets.insert(secret.clone());

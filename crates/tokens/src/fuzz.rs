@@ -9,7 +9,7 @@ use crate::discovery::Metadata;
 use crate::keys::KeySet;
 use crate::rules::ClaimRules;
 use crate::testing::Signer;
-use crate::token::{Audiences, Token};
+use crate::token::{Audiences, Expected, Token};
 
 static SIGNER: LazyLock<(Signer, KeySet)> = LazyLock::new(|| {
     let signer = Signer::new("k");
@@ -24,18 +24,26 @@ pub fn token(bytes: &[u8]) {
     if let Ok(foreign) = KeySet::from_json(bytes) {
         assert_eq!(KeySet::from_json(foreign.to_json().as_bytes()).as_ref(), Ok(&foreign));
         let text = signer.sign(&json!({"iss": "i", "aud": "a", "exp": 2}));
-        assert!(Token::parse(&text).expect("a token").verify(&foreign, "i", &audiences, 1).is_err());
+        assert!(
+            Token::parse(&text)
+                .expect("a token")
+                .verify(&foreign, Expected::strict("i", &audiences), 1)
+                .is_err()
+        );
     }
     if let Ok(metadata) = Metadata::from_json(bytes, "https://i") {
         assert!(metadata.jwks_uri.starts_with("https://"));
     }
     if let Some(forged) = str::from_utf8(bytes).ok().and_then(|text| Token::parse(text).ok()) {
-        assert!(forged.verify(keys, "i", &Audiences::Any, 1).is_err(), "the signing key is unknown");
+        assert!(
+            forged.verify(keys, Expected::strict("i", &Audiences::Any), 1).is_err(),
+            "the signing key is unknown"
+        );
     }
     let Ok(payload) = serde_json::from_slice::<Value>(bytes) else { return };
     let text = signer.sign(&payload);
     let Ok(token) = Token::parse(&text) else { return };
-    let Ok(claims) = token.verify(keys, "i", &audiences, 1) else { return };
+    let Ok(claims) = token.verify(keys, Expected::strict("i", &audiences), 1) else { return };
     assert!(claims.text("iss") == Some("i") && claims.expires() > Some(1));
     for name in claims.as_map().keys().filter_map(|name| ClaimName::parse(name)) {
         let value = claims.field_value(&name);

@@ -54,6 +54,29 @@ pub enum Audiences {
     OneOf(Box<[Box<str>]>),
 }
 
+/// What a token must be, apart from its signature.
+#[derive(Clone, Copy, Debug)]
+pub struct Expected<'a> {
+    /// `None` accepts every token of the keys.
+    pub issuer: Option<&'a str>,
+    pub audiences: &'a Audiences,
+    pub expiry: Expiry,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// `exp` is required, and exact.
+    Strict,
+    /// As in Istio: `exp` is optional, and may be up to [`CLOCK_SKEW`] ago.
+    Lenient,
+}
+
+impl<'a> Expected<'a> {
+    pub fn strict(issuer: &'a str, audiences: &'a Audiences) -> Self {
+        Self { issuer: Some(issuer), audiences, expiry: Expiry::Strict }
+    }
+}
+
 /// Decoded, but not verified.
 pub struct Token<'a> {
     algorithm: Algorithm,
@@ -100,16 +123,10 @@ impl<'a> Token<'a> {
     }
 
     /// Checks the signature, `iss`, `aud`, `exp` and `nbf`. `now` is Unix time in seconds.
-    pub fn verify(
-        &self,
-        keys: &KeySet,
-        issuer: &str,
-        audiences: &Audiences,
-        now: i64,
-    ) -> Result<&Claims, TokenError> {
+    pub fn verify(&self, keys: &KeySet, expected: Expected<'_>, now: i64) -> Result<&Claims, TokenError> {
         self.check_signature(keys)?;
-        self.check_purpose(issuer, audiences)?;
-        self.check_times(now)?;
+        self.check_purpose(expected)?;
+        self.check_times(expected.expiry, now)?;
         Ok(&self.claims)
     }
 
@@ -122,11 +139,11 @@ impl<'a> Token<'a> {
     }
 
     /// Checks `iss` and `aud` alone, to select the keys and to avoid needless work.
-    pub fn check_purpose(&self, issuer: &str, audiences: &Audiences) -> Result<(), TokenError> {
-        if self.unverified_issuer() != Some(issuer) {
+    pub fn check_purpose(&self, expected: Expected<'_>) -> Result<(), TokenError> {
+        if expected.issuer.is_some() && self.unverified_issuer() != expected.issuer {
             return Err(TokenError::Issuer);
         }
-        let Audiences::OneOf(accepted) = audiences else { return Ok(()) };
+        let Audiences::OneOf(accepted) = expected.audiences else { return Ok(()) };
         let named = items(self.claims.as_map().get("aud").ok_or(TokenError::NoAudience)?);
         if !named.iter().all(Value::is_string) {
             return Err(TokenError::Malformed);
@@ -135,14 +152,15 @@ impl<'a> Token<'a> {
         if is_accepted { Ok(()) } else { Err(TokenError::Audience) }
     }
 
-    fn check_times(&self, now: i64) -> Result<(), TokenError> {
+    fn check_times(&self, expiry: Expiry, now: i64) -> Result<(), TokenError> {
         let time = |name| {
             let is_present = self.claims.as_map().contains_key(name);
             is_present.then(|| self.claims.time(name).ok_or(TokenError::Malformed)).transpose()
         };
+        let grace = if expiry == Expiry::Lenient { CLOCK_SKEW + 1 } else { 0 };
         match (time("exp")?, time("nbf")?) {
-            (None, _) => Err(TokenError::NoExpiry),
-            (Some(end), _) if end <= now => Err(TokenError::Expired(end)),
+            (None, _) if expiry == Expiry::Strict => Err(TokenError::NoExpiry),
+            (Some(end), _) if end.saturating_add(grace) <= now => Err(TokenError::Expired(end)),
             (_, Some(start)) if start > now.saturating_add(CLOCK_SKEW) => Err(TokenError::NotYetValid),
             _ => Ok(()),
         }

@@ -1,7 +1,9 @@
 //! RequestAuthentications at a waypoint, and policies about their tokens.
 
 use portcullis::testing::backend::Backend;
+use portcullis::testing::certificates::Authority;
 use portcullis::testing::eventually;
+use portcullis_base::clock::now;
 use portcullis_tokens::testing::Signer;
 use serde_json::{Value, json};
 
@@ -66,6 +68,52 @@ fn rejects_invalid_tokens_and_passes_requests_without_one() {
 }
 
 #[test]
+fn accepts_what_istio_accepts() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let it = Services::before(backend.address(), &[]);
+    let rules = json!([
+        {"issuer": issuer.url, "audiences": ["shop"]},
+        {"jwksUri": format!("{}/keys", issuer.url), "fromCookies": ["s"], "fromParams": ["t"]},
+    ]);
+    let anyone = targeted(SERVICE, "ALLOW", "from: [{source: {requestPrincipals: ['*']}}]");
+    it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &authentication(rules), &anyone]);
+    let (token, of_another) = (issuer.token(json!({})), issuer.token(json!({"iss": "another"})));
+    let mut endless = issuer.claims(json!({}));
+    endless.as_object_mut().unwrap().remove("exp");
+    for (target, fields, expected) in [
+        ("/".into(), bearer(&issuer.token(json!({"exp": now() - 1}))), 200),
+        ("/".into(), bearer(&issuer.token(json!({"exp": now() - 61}))), 401),
+        ("/".into(), bearer(&issuer.sign(&endless)), 200),
+        ("/".into(), bearer(&issuer.token(json!({"aud": "https://shop/"}))), 200),
+        ("/".into(), bearer(&of_another), 401),
+        ("/".into(), format!("Cookie: s=\"{of_another}\"\r\n"), 200),
+        (format!("/?a=b&t={of_another}"), String::new(), 200),
+        (format!("/?t={token}&t=junk"), String::new(), 401),
+        (format!("/%00?t={token}"), String::new(), 400),
+        (format!("/last?access_token={token}"), String::new(), 200),
+    ] {
+        assert_eq!(status(&it, &target, &fields), expected, "{target} {fields}");
+    }
+    eventually("the access log", || it.mesh.gateway.log().contains("/last"));
+    assert!([token, of_another].iter().all(|token| !it.mesh.gateway.log().contains(token)));
+}
+
+#[test]
+fn keys_can_come_from_a_server_with_a_private_ca() {
+    let (backend, authority) = (Backend::echo(), Authority::new("login"));
+    let issuer = Issuer::with_tls(Some(&authority.leaf(&["localhost"]).issue()));
+    let it = Services::before(backend.address(), &[]);
+    let tokens = authentication(json!([{"issuer": issuer.url}]))
+        .replace("name: tokens,", "name: tokens, annotations: {portcullis.dev/jwt-ca-secret: ca},");
+    it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &tokens]);
+    let token = bearer(&issuer.token(json!({})));
+    assert_eq!(status(&it, "/", &token), 503);
+    let ca = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ca"}, "stringData": {"ca.crt": authority.pem()}});
+    it.mesh.gateway.write("login-ca.yaml", &ca.to_string());
+    eventually("the Secret applies", || status(&it, "/", &token) == 200);
+}
+
+#[test]
 fn a_port_without_a_protocol_is_not_relayed_past_the_rules() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
@@ -123,16 +171,18 @@ fn rules_that_cannot_be_enforced_close_the_service() {
     let it = Services::before(backend.address(), &[]);
     let many = |count| Value::from(vec![json!({"issuer": "https://a.example"}); count]);
     for (rules, text) in [
-        (json!([{"issuer": "https://a.example", "fromParams": ["t"]}]), "logs would contain them"),
+        (json!([{"audiences": ["a"]}]), "issuer is required without"),
         (json!([{"issuer": "https://a.example", "audience": ["a"]}]), "audience"),
         (json!([{"issuer": "a", "jwks": "{}"}]), "not a JSON Web Key Set"),
         (json!([{"issuer": "a"}]), "cannot be fetched"),
         (many(65), "more than 64 jwtRules"),
     ] {
         it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &authentication(rules)]);
-        assert_eq!(status(&it, "/", ""), 503, "{text}");
+        assert_eq!(status(&it, "/?t=hidden", ""), 503, "{text}");
         eventually(text, || it.mesh.gateway.admin("/api/v1/diagnostics").contains(text));
     }
     it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &authentication(many(64))]);
     assert_eq!(status(&it, "/", ""), 200);
+    eventually("the access log", || it.mesh.gateway.log().contains("\" 200 "));
+    assert!(!it.mesh.gateway.log().contains("hidden"));
 }

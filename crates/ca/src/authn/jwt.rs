@@ -2,7 +2,7 @@
 
 use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
 use portcullis_tokens::keys::KeySet;
-use portcullis_tokens::token::{Audiences, Token, TokenError};
+use portcullis_tokens::token::{Audiences, Expected, Token, TokenError};
 use serde::Deserialize;
 use time::OffsetDateTime;
 
@@ -40,7 +40,8 @@ impl JwtIssuer {
     pub fn verify(&self, token: &str, trust_domain: &str, now: OffsetDateTime) -> Result<Caller, JwtError> {
         let token = Token::parse(token)?;
         let audiences = Audiences::OneOf(self.audiences.iter().map(|it| it.as_str().into()).collect());
-        let claims = token.verify(&self.keys, &self.issuer, &audiences, now.unix_timestamp());
+        let claims =
+            token.verify(&self.keys, Expected::strict(&self.issuer, &audiences), now.unix_timestamp());
         let claims = claims.map_err(|error| self.explain(error))?;
         let subject = claims.text("sub").unwrap_or_default();
         let (namespace, account) = service_account(subject).ok_or(JwtError::NotServiceAccount)?;

@@ -80,13 +80,14 @@ async fn identify(
     let (mut accepted, mut for_key) = (Accepted::default(), Challenge::default());
     // Credentials must not reach the log or an error page, even if no rule gets to check them.
     for rule in policy.authentication.rules() {
-        if matches!(rule, AuthRule::MeshToken(_) | AuthRule::Token(_)) && token::is_in_query(request) {
-            context.record.withhold_query();
-        }
         match rule {
             AuthRule::MeshToken(tokens) => {
+                if token::is_in_query(request, &tokens.parameters) {
+                    context.record.withhold_query();
+                }
                 context.record.withhold_fields(|name| tokens.reads_or_writes(name))
             }
+            AuthRule::Token(_) if token::is_in_query(request, &[]) => context.record.withhold_query(),
             AuthRule::ApiKey(auth) => match api_key::exchange(request, auth, context) {
                 Ok(key) => accepted.api_key = Some(key),
                 Err(challenge) => for_key = challenge,

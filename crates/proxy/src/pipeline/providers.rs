@@ -14,7 +14,7 @@ use portcullis_base::http_exchange::ExchangeError;
 use portcullis_snapshot::providers::{KeySource, Provider};
 use portcullis_tokens::discovery::{self, Metadata};
 use portcullis_tokens::keys::{KeySet, KeySetError};
-use portcullis_tokens::token::{Audiences, Token, TokenError};
+use portcullis_tokens::token::{Expected, Token, TokenError};
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
@@ -39,16 +39,15 @@ pub async fn verify(
     pipeline: &Rc<Pipeline>,
     provider: &Arc<Provider>,
     token: &str,
-    audiences: &Audiences,
+    expected: Expected<'_>,
 ) -> Result<Verified, VerifyError> {
     // Tokens for others must not cause fetches. A decoded token can be large, so none is kept while waiting.
     let has_key_id = {
         let token = Token::parse(token)?;
-        token.check_purpose(&provider.issuer, audiences)?;
+        token.check_purpose(expected)?;
         token.has_key_id()
     };
-    let check =
-        |keys: &KeySet| Token::parse(token)?.verify(keys, &provider.issuer, audiences, clock::now()).cloned();
+    let check = |keys: &KeySet| Token::parse(token)?.verify(keys, expected, clock::now()).cloned();
     if let KeySource::Inline(keys) = &provider.keys {
         return Ok(Verified { claims: check(keys)?, documents: None });
     }

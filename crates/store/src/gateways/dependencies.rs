@@ -22,6 +22,9 @@ pub fn named_objects(object: &Object) -> Option<BTreeSet<ObjectKey>> {
         Object::ListenerSet(set) => set.dependencies(),
         Object::BackendTlsPolicy(policy) => policy.dependencies(),
         Object::GatewayRoute(object) => object.route.dependencies(),
+        Object::RequestAuthentication(object) => {
+            object.ca_secret().map(|name| (Kind::Secret, name)).into_iter().collect()
+        }
         _ => return None,
     };
     named.retain(|(kind, _)| matches!(kind, Kind::Secret | Kind::ConfigMap));

@@ -1,15 +1,20 @@
 use http::HeaderName;
 use portcullis_snapshot::providers::KeySource;
-use portcullis_snapshot::tokens::{TokenSource, TokenUsage};
+use portcullis_snapshot::tokens::{ACCESS_TOKEN, TokenSource, TokenUsage};
 use portcullis_tokens::claims::ClaimName;
 use portcullis_tokens::keys::KeySet;
 use portcullis_tokens::token::Audiences;
 
 use super::authorization_policy::decode_targets;
 use super::reference_grant::Referent;
-use super::{Diagnostics, Field, Metadata, quoted};
+use super::{Diagnostics, Field, Metadata, ObjectName, quoted};
 use crate::annotations::identity_field;
+use crate::near_misses::words::nearest;
 use crate::routes::effects::StatedProvider;
+use crate::routes::references::{SecretNameError, named_object};
+
+/// Names a Secret whose `ca.crt` verifies the servers with the keys, as on routes.
+const CA_SECRET: &str = "portcullis.dev/jwt-ca-secret";
 
 /// Entries in each list of a rule.
 const MAX_ENTRIES: usize = 32;
@@ -42,6 +47,10 @@ pub struct RequestAuthentication {
 }
 
 impl RequestAuthentication {
+    pub fn ca_secret(&self) -> Option<ObjectName> {
+        ca_secret(&self.metadata)?.ok()
+    }
+
     pub(super) fn decode(
         metadata: Metadata,
         object: &Field<'_>,
@@ -57,6 +66,12 @@ impl RequestAuthentication {
             rule.only(&RULE_FIELDS, diagnostics);
             provider(rule, &metadata, diagnostics).zip(Some(usage(rule, diagnostics)))
         });
+        for key in
+            metadata.annotations.keys().filter(|key| *key != CA_SECRET && nearest(key, [CA_SECRET]).is_some())
+        {
+            let message = format!("unknown annotation {}: did you mean {CA_SECRET}?", quoted(key));
+            diagnostics.error(&object.member("metadata").member("annotations"), "UnknownAnnotation", message);
+        }
         let refused = diagnostics.is_refused();
         let rules = if refused { Vec::new() } else { rules };
         Some(Self { metadata, targets: targets.unwrap_or_default(), rules, refused })
@@ -65,12 +80,13 @@ impl RequestAuthentication {
 
 fn provider(rule: &Field<'_>, metadata: &Metadata, diagnostics: &mut Diagnostics) -> Option<StatedProvider> {
     let field = rule.member("issuer");
-    let Some(issuer) = optional_text(&field, diagnostics) else {
-        diagnostics.error(&field, "InvalidValue", "issuer is required");
-        return None;
-    };
+    let issuer = optional_text(&field, diagnostics).unwrap_or_default();
     let (inline, url) = (rule.member("jwks"), rule.get("jwksUri").unwrap_or_else(|| rule.member("jwks_uri")));
     let keys = match (optional_text(&inline, diagnostics), optional_text(&url, diagnostics)) {
+        (None, None) if issuer.is_empty() => {
+            diagnostics.error(&field, "InvalidValue", "issuer is required without jwksUri and jwks");
+            return None;
+        }
         (None, None) => Ok(KeySource::Discovery),
         (None, Some(url)) => Ok(KeySource::Url(url.into())),
         (Some(keys), None) => KeySet::from_json(keys.as_bytes())
@@ -82,9 +98,22 @@ fn provider(rule: &Field<'_>, metadata: &Metadata, diagnostics: &mut Diagnostics
     Some(StatedProvider {
         issuer: issuer.into(),
         keys,
-        ca_secret: None,
+        ca_secret: ca_secret(metadata),
         namespace: metadata.name.namespace.clone(),
     })
+}
+
+fn ca_secret(metadata: &Metadata) -> Option<Result<ObjectName, SecretNameError>> {
+    metadata.annotations.get(CA_SECRET).map(|name| named_object(&metadata.name.namespace, name, false))
+}
+
+/// Istio compares audiences without `http://`, `https://` and a final slash.
+fn spellings(audience: &str) -> impl Iterator<Item = Box<str>> {
+    let bare = audience.strip_prefix("https://").or(audience.strip_prefix("http://")).unwrap_or(audience);
+    let bare = bare.strip_suffix('/').unwrap_or(bare);
+    ["", "http://", "https://"]
+        .into_iter()
+        .flat_map(move |scheme| ["", "/"].map(|end| [scheme, bare, end].concat().into()))
 }
 
 fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
@@ -93,17 +122,16 @@ fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
             it.some_text(found).map(Box::<str>::from)
         })
     };
-    if !texts("fromParams", diagnostics).is_empty() {
-        let message =
-            "tokens in the query are not supported, because logs would contain them: use fromHeaders";
-        diagnostics.error(&rule.member("fromParams"), "UnsupportedValue", message);
-    }
     let mut sources = list(&rule.member("fromHeaders"), MAX_ENTRIES, diagnostics, |entry, diagnostics| {
         entry.only(&["name", "prefix"], diagnostics);
         let prefix = optional_text(&entry.member("prefix"), diagnostics).unwrap_or_default().into();
         Some(TokenSource::Field(header(&entry.member("name"), diagnostics)?, prefix))
     });
     sources.extend(texts("fromCookies", diagnostics).into_iter().map(TokenSource::Cookie));
+    let mut parameters = texts("fromParams", diagnostics);
+    if sources.is_empty() && parameters.is_empty() {
+        (sources, parameters) = (vec![TokenSource::Bearer], vec![ACCESS_TOKEN.into()]);
+    }
     let fields =
         list(&rule.member("outputClaimToHeaders"), MAX_ENTRIES, diagnostics, |entry, diagnostics| {
             entry.only(&["header", "claim"], diagnostics);
@@ -113,8 +141,13 @@ fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
     let audiences = texts("audiences", diagnostics);
     let word_lists = texts("spaceDelimitedClaims", diagnostics);
     TokenUsage {
-        audiences: if audiences.is_empty() { Audiences::Any } else { Audiences::OneOf(audiences.into()) },
-        sources: if sources.is_empty() { [TokenSource::Bearer].into() } else { sources.into() },
+        audiences: if audiences.is_empty() {
+            Audiences::Any
+        } else {
+            Audiences::OneOf(audiences.iter().flat_map(|it| spellings(it)).collect())
+        },
+        sources: sources.into(),
+        parameters: parameters.into(),
         is_forwarded: rule.get("forwardOriginalToken").and_then(|it| it.bool(diagnostics)) == Some(true),
         payload_field: rule.get("outputPayloadToHeader").and_then(|it| header(&it, diagnostics)),
         fields: fields.into(),

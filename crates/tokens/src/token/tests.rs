@@ -14,7 +14,7 @@ fn claims() -> Value {
 
 fn verify(keys: &str, token: &str, audiences: &Audiences) -> Result<(), TokenError> {
     let keys = KeySet::from_json(keys.as_bytes()).unwrap();
-    Token::parse(token)?.verify(&keys, "https://issuer", audiences, NOW).map(drop)
+    Token::parse(token)?.verify(&keys, Expected::strict("https://issuer", audiences), NOW).map(drop)
 }
 
 fn api() -> Audiences {

@@ -4,14 +4,14 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::HeaderValue;
+use http::{HeaderName, HeaderValue};
 use portcullis_base::clock;
-use portcullis_snapshot::tokens::{MeshTokens, TokenSource, TokenUsage};
+use portcullis_snapshot::tokens::{MeshTokens, TokenUsage};
 use portcullis_tokens::claims::Claims;
 use portcullis_tokens::token::{Token, TokenError};
 
 use super::outcome::{Identity, RuleOutcome};
-use super::token::{failure, find, invalid, is_in_query};
+use super::token::{failure, find, find_in_query, invalid};
 use super::token_cache::MeshToken;
 use crate::pipeline::providers::{self, Verified, VerifyError};
 use crate::pipeline::receive::request::ClientRequest;
@@ -43,7 +43,7 @@ pub async fn check(
             },
         };
         if tokens.rules.get(valid.rule).is_some_and(|(_, usage)| !usage.is_forwarded) {
-            removed.extend(found.sources.iter().filter_map(|(_, source)| source.field()));
+            removed.extend(found.sources.iter().filter_map(|(_, field)| *field));
         }
         (fields, *claims) = (valid.fields.clone(), Some(valid.claims.clone()));
     }
@@ -55,28 +55,28 @@ pub async fn check(
 
 struct Found<'a> {
     token: Option<&'a [u8]>,
-    /// Where it is, with the position of the rule that reads it there.
-    sources: Vec<(usize, &'a TokenSource)>,
+    /// The positions of the rules that have found it, each with the field that has nothing else.
+    sources: Vec<(usize, Option<&'a HeaderName>)>,
 }
 
 impl<'a> Found<'a> {
     /// Fails if the backend would get a token that is not verified.
     fn in_request(request: &'a ClientRequest<'_>, tokens: &'a MeshTokens) -> Result<Self, &'static str> {
         const SEVERAL: &str = "the request has more than one token";
-        let (mut found, mut has_default_source) = (Self { token: None, sources: Vec::new() }, false);
+        let (mut found, query) =
+            (Self { token: None, sources: Vec::new() }, request.uri().query().unwrap_or_default());
         for (rule, (_, usage)) in tokens.rules.iter().enumerate() {
-            for source in &usage.sources {
-                has_default_source |= *source == TokenSource::Bearer;
-                let Some(token) = find(request.headers(), source).map_err(|_| SEVERAL)? else { continue };
+            let in_fields =
+                usage.sources.iter().map(|source| (find(request.headers(), source), source.field()));
+            for (token, field) in
+                in_fields.chain(usage.parameters.iter().map(|name| (find_in_query(query, name), None)))
+            {
+                let Some(token) = token.map_err(|_| SEVERAL)? else { continue };
                 if *found.token.get_or_insert(token) != token {
                     return Err(SEVERAL);
                 }
-                found.sources.push((rule, source));
+                found.sources.push((rule, field));
             }
-        }
-        // Istio verifies this parameter too, so a backend may rely on it.
-        if has_default_source && is_in_query(request) {
-            return Err("a token in the query is not accepted: send it as Authorization: Bearer");
         }
         Ok(found)
     }
@@ -86,7 +86,7 @@ async fn verify(
     pipeline: &Rc<Pipeline>,
     tokens: &Arc<MeshTokens>,
     token: &[u8],
-    sources: &[(usize, &TokenSource)],
+    sources: &[(usize, Option<&HeaderName>)],
 ) -> Result<Rc<MeshToken>, VerifyError> {
     let text = str::from_utf8(token).map_err(|_| TokenError::Malformed)?;
     let (mut candidates, mut error) = (Vec::new(), VerifyError::Invalid(TokenError::Issuer));
@@ -95,7 +95,7 @@ async fn verify(
         let rules =
             tokens.rules.iter().enumerate().filter(|(at, _)| sources.iter().any(|(rule, _)| rule == at));
         for (at, (provider, usage)) in rules {
-            match parsed.check_purpose(&provider.issuer, &usage.audiences) {
+            match parsed.check_purpose(usage.expected(provider)) {
                 Ok(()) => candidates.push((at, provider, usage)),
                 Err(TokenError::Issuer) => {}
                 Err(other) => error = other.into(),
@@ -103,7 +103,7 @@ async fn verify(
         }
     }
     for (rule, provider, usage) in candidates.into_iter().take(MAX_ATTEMPTS) {
-        match providers::verify(pipeline, provider, text, &usage.audiences).await {
+        match providers::verify(pipeline, provider, text, usage.expected(provider)).await {
             Ok(verified) => {
                 let valid = Rc::new(accept(rule, usage, text, &verified));
                 let fields = valid.fields.iter().map(|field| size_of_val(field) + field.1.len());

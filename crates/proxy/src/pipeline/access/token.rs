@@ -8,10 +8,10 @@ use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
 use portcullis_base::fields::{Fields, Value};
-use portcullis_snapshot::tokens::{TokenAuth, TokenSource};
+use portcullis_snapshot::tokens::{ACCESS_TOKEN, TokenAuth, TokenSource};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
-use portcullis_tokens::token::TokenError;
+use portcullis_tokens::token::{Expected, TokenError};
 
 use super::outcome::{Challenge, Identity, RuleOutcome};
 use super::token_cache::RouteToken;
@@ -60,7 +60,8 @@ async fn verify(
     claims: &mut Option<Rc<Claims>>,
 ) -> RuleOutcome {
     let Ok(text) = str::from_utf8(token) else { return failure(TokenError::Malformed.into()) };
-    let verified = match providers::verify(pipeline, &auth.provider, text, &auth.audiences).await {
+    let expected = Expected::strict(&auth.provider.issuer, &auth.audiences);
+    let verified = match providers::verify(pipeline, &auth.provider, text, expected).await {
         Ok(verified) => verified,
         Err(error) => return failure(error),
     };
@@ -114,15 +115,25 @@ pub(super) fn invalid(fault: &impl ToString) -> Challenge {
     }
 }
 
-/// Whether the query has the parameter of RFC 6750, section 2.3.
-pub(super) fn is_in_query(request: &ClientRequest<'_>) -> bool {
-    let is_token = |pair: &str| percent_decode_str(pair).take(13).eq(*b"access_token=");
-    request.uri().query().is_some_and(|query| query.split('&').any(is_token))
+/// Whether the query may have a token: in the usual parameter, or in one of `others`.
+pub(super) fn is_in_query(request: &ClientRequest<'_>, others: &[Box<str>]) -> bool {
+    let Some(query) = request.uri().query() else { return false };
+    others.iter().map(|it| &**it).chain([ACCESS_TOKEN]).any(|name| parameters(query, name).next().is_some())
+}
+
+pub(super) fn find_in_query<'a>(query: &'a str, name: &str) -> Result<Option<&'a [u8]>, Repeated> {
+    Ok(only(parameters(query, name))?.filter(|token| !token.is_empty()).map(str::as_bytes))
+}
+
+/// Some backends also split at semicolons.
+fn parameters<'a>(query: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
+    let pairs = query.split(['&', ';']).filter_map(|pair| pair.split_once('='));
+    pairs.filter(move |(key, _)| percent_decode_str(key).eq(name.bytes())).map(|(_, value)| value)
 }
 
 /// A backend could read another value than the one that is verified.
 #[derive(Debug, PartialEq, thiserror::Error)]
-#[error("the header or cookie with the token is repeated")]
+#[error("the header, cookie or parameter with the token is repeated")]
 pub(super) struct Repeated;
 
 #[inline]
@@ -138,7 +149,9 @@ pub(super) fn find<'a>(headers: &'a Fields, source: &'a TokenSource) -> Result<O
         }
         TokenSource::Cookie(name) => {
             only(cookies::lookalikes(headers, name))?;
-            cookies::all(headers, name).next()
+            // RFC 6265, section 4.1.1.
+            let unquoted = |value: &'a [u8]| value.strip_prefix(b"\"")?.strip_suffix(b"\"");
+            cookies::all(headers, name).next().map(|value| unquoted(value).unwrap_or(value))
         }
     };
     Ok(token.filter(|token| !token.is_empty()))
@@ -173,6 +186,7 @@ mod tests {
             (&field, "x-token: a\nx_token: b", Err(Repeated)),
             (&cookie, "cookie: s=b; t=a", Ok(Some("a"))),
             (&cookie, "cookie: t=", Ok(None)),
+            (&cookie, "cookie: t=\"a\"", Ok(Some("a"))),
             (&cookie, "cookie: t=a; t=b", Err(Repeated)),
             (&cookie, "cookie: t=a; t =b", Err(Repeated)),
             (&cookie, "cookie: t=a; s=1 t=b", Err(Repeated)),

@@ -96,7 +96,7 @@ impl<R, T: Clone> TokenCache<R, T> {
             rules: Arc::downgrade(rules),
             token: token.into(),
             documents: verified.documents.clone(),
-            valid: now..verified.claims.expires().unwrap_or(now).min(now + LIFETIME),
+            valid: now..verified.claims.expires().unwrap_or(i64::MAX).min(now + LIFETIME),
             result,
             size,
         };

@@ -78,10 +78,13 @@ pub fn remove(
     Ok(())
 }
 
-/// For a request that is rejected before [`remove`]. Its host is not known, so any field and the query could have a credential.
+/// For a request that is rejected before [`remove`]. Its route is not known, so any field and the query could have a credential.
 #[cold]
 pub fn withhold_unrouted(context: &mut RequestContext<'_>) {
-    if context.connection.pipeline.worker.with_snapshot(|snapshot| snapshot.reserved_fields.hosts > 0) {
+    let connection = context.connection;
+    if connection.tunnel.is_some()
+        || connection.pipeline.worker.with_snapshot(|snapshot| snapshot.reserved_fields.hosts > 0)
+    {
         context.record.withhold_fields(|name| ![HOST, USER_AGENT, REFERER, X_FORWARDED_FOR].contains(name));
         context.record.withhold_query();
     }

@@ -101,7 +101,15 @@ fn ours(token: &str, trusted: &Pair, now: i64) -> Option<Value> {
     let keys = KeySet::from_json(json!({"keys": [trusted.public]}).to_string().as_bytes()).unwrap();
     let keys = KeySet::from_json(keys.to_json().as_bytes()).unwrap();
     let audiences = Audiences::OneOf(["a".into(), "b".into()].into());
-    Some(Token::parse(token).ok()?.verify(&keys, "i", &audiences, now).ok()?.as_map().clone().into())
+    Some(
+        Token::parse(token)
+            .ok()?
+            .verify(&keys, crate::token::Expected::strict("i", &audiences), now)
+            .ok()?
+            .as_map()
+            .clone()
+            .into(),
+    )
 }
 
 fn now() -> i64 {

@@ -13,6 +13,7 @@ use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
 use portcullis_tokens::discovery::Metadata;
 use portcullis_tokens::token::Audiences;
+use portcullis_tokens::token::Expected;
 use serde::Deserialize;
 
 use super::flow::Flow;
@@ -119,7 +120,8 @@ impl Exchange<'_> {
     async fn verify(&self, token: &str, flow: &Flow) -> Result<Claims, Box<Refusal>> {
         let id = &self.client.credentials.client_id;
         let audiences = Audiences::OneOf([id.clone()].into());
-        let claims = match providers::verify(self.pipeline, &self.client.provider, token, &audiences).await {
+        let expected = Expected::strict(&self.client.provider.issuer, &audiences);
+        let claims = match providers::verify(self.pipeline, &self.client.provider, token, expected).await {
             Ok(verified) => verified.claims,
             Err(VerifyError::Unavailable) => return Err(unavailable()),
             Err(VerifyError::Invalid(error)) => {
