@@ -40,6 +40,7 @@ pub struct OpenConnection {
     idle_since: Cell<Option<Tick>>,
     evicted: Cell<bool>,
     is_shed: Cell<bool>,
+    is_retired: Cell<bool>,
     /// Its key and the busy connections of its worker, while it is counted.
     key: Cell<Option<usize>>,
     busy: Rc<Cell<usize>>,
@@ -187,6 +188,7 @@ impl OpenConnection {
             idle_since: Cell::new(Some(deadlines.now())),
             evicted: Cell::default(),
             is_shed: Cell::default(),
+            is_retired: Cell::default(),
             key: Cell::default(),
             busy,
             socket,
@@ -238,6 +240,15 @@ impl OpenConnection {
     /// Whether the connection should close because its worker is full.
     pub fn is_evicted(&self) -> bool {
         self.evicted.get()
+    }
+
+    /// Lets this connection drain like those of a worker that stops. Its own task must call this.
+    pub fn retire(&self) {
+        self.is_retired.set(true);
+    }
+
+    pub(crate) fn is_retired(&self) -> bool {
+        self.is_retired.get()
     }
 
     /// Registers the current task to be woken on eviction.

@@ -84,7 +84,7 @@ pub struct DrainWatch {
 
 impl DrainWatch {
     pub fn started(&self) -> bool {
-        self.drain.started()
+        self.drain.started() || self.connection.is_retired()
     }
 
     /// How long an idle HTTP/1 connection stays open once the drain has started.
@@ -98,7 +98,7 @@ impl DrainWatch {
     }
 
     pub fn poll_started(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.drain.started() {
+        if self.started() {
             return Poll::Ready(());
         }
         let mut wakers = self.drain.0.wakers.borrow_mut();

@@ -477,6 +477,10 @@ settings! {
     /// (namespace/name), `secret:` with a Secret (namespace/name), or an absolute path.
     mesh_trust_bundle: TrustLocation = TrustLocation::ConfigMap(ObjectName::new("istio-system", "istio-ca-root-cert")),
         Dynamic, None, "secret:mesh/roots";
+    /// Closes the tunnels and streams of a mesh client when its certificate expires. Default: they stay open, and only
+    /// new ones need a valid certificate.
+    mesh_close_at_expiry: bool = false,
+        Dynamic, None, "true";
     /// Namespace whose policies apply to the whole mesh.
     mesh_root_namespace: String = "istio-system".into(),
         Restart("the watch scope is fixed when a source starts"), None, "mesh";
@@ -517,6 +521,9 @@ settings! {
     /// certificate.
     ca_dir: Option<PathBuf> = None,
         Restart("the CA is started with the process"), None, "/etc/cacerts";
+    /// SHA-256 fingerprint of a published root that the CA gives up, to [start anew](ca-trust.md#starting-anew).
+    ca_replace_root: Option<String> = None,
+        Restart("the CA is started with the process"), None, "5f1d4c0a9b7e36d28c4f90ab13e7d6524b8a0c9fe2d7153a6c48b0f9e1d3a725";
     /// Issues a Secret with a certificate for every ServiceAccount.
     ca_accounts: bool = true,
         Restart("the CA is started with the process"), None, "false";

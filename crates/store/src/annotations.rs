@@ -12,6 +12,7 @@ mod balancing;
 mod canary;
 mod client_certificates;
 mod cors;
+pub(crate) mod crl_urls;
 mod documentation;
 mod error_pages;
 mod external_auth;
@@ -61,7 +62,6 @@ pub(crate) use spelling::may_restrict;
 pub use stated::Stated;
 pub use without_effect::{Treatment, WITHOUT_EFFECT};
 
-use crate::list_downloads;
 use crate::routes::{Reference, RouteSet};
 use mistakes::Annotated;
 use row::{AnnotationValue, Invalid};
@@ -304,16 +304,12 @@ impl<'a> Given<'a> {
                 }
                 treatment.diagnostic(name, self.text)
             }
-            None if list_downloads::is_meant(self.key) => {
+            None if crl_urls::is_meant(self.key) => {
                 stated.route.refusal.get_or_insert("crl-urls");
                 Some((
                     Severity::Error,
                     "InvalidAnnotation",
-                    format!(
-                        "The annotation is not read here: {}. {}.",
-                        list_downloads::MISPLACED,
-                        row::CLOSES
-                    ),
+                    format!("The annotation is not read here: {}. {}.", crl_urls::MISPLACED, row::CLOSES),
                 ))
             }
             None => Some((Severity::Warning, "UnknownAnnotation", self.unknown())),

@@ -9,15 +9,11 @@ use portcullis_tls::client_auth::{AuthoritiesError, ClientAuthorities};
 use portcullis_tls::path::RevocationList;
 
 use crate::Store;
-use crate::annotations::{NGINX_PREFIX, OWN_PREFIX};
-use crate::near_misses::words::nearest;
+pub use crate::annotations::crl_urls::ANNOTATION;
+use crate::annotations::crl_urls::is_meant;
 use crate::objects::{Kind, Metadata, Secret};
 use crate::routes::gateway::ObjectKey;
 
-/// Annotation of the object with the CA certificates.
-pub const ANNOTATION: &str = "portcullis.dev/crl-urls";
-pub(crate) const MISPLACED: &str =
-    "set portcullis.dev/crl-urls on the Secret or ConfigMap with the CA certificates instead";
 pub const MAX_URLS: usize = 16;
 
 /// The object and one of its URLs.
@@ -31,13 +27,6 @@ pub struct Download {
     pub list: Option<Arc<RevocationList>>,
     /// Why the last attempt failed.
     pub error: Option<Arc<str>>,
-}
-
-/// Whether `key` is [`ANNOTATION`] or resembles it.
-pub(crate) fn is_meant(key: &str) -> bool {
-    let (prefix, name) = key.rsplit_once('/').unwrap_or(("", key));
-    (prefix.is_empty() || nearest(prefix, [OWN_PREFIX, NGINX_PREFIX]).is_some())
-        && (name.to_ascii_lowercase().contains("crl") || nearest(name, ["crl-urls"]).is_some())
 }
 
 impl Store {

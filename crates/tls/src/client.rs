@@ -23,7 +23,7 @@ use tokio_rustls::TlsConnector;
 
 use super::own_identity::OwnIdentity;
 use super::path::{Profile, Trust, TrustError};
-use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
+use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain, progress};
 use super::spiffe::SpiffeId;
 
 mod backend;
@@ -36,7 +36,6 @@ pub type BackendTlsStream = tokio_rustls::client::TlsStream<TcpStream>;
 
 pub(crate) use backend::IssuedBy;
 pub use backend::{BackendTlsOptions, BackendTrust, ExpectedName};
-pub(crate) use faults::note_certificate;
 pub use faults::{SecuredStream, fault_in};
 
 /// TLS client configuration for a backend. Two are equal if they are clones or were created from equal route settings;
@@ -273,7 +272,7 @@ pub(super) async fn handshake(
     server: ServerName<'static>,
     tcp: TcpStream,
 ) -> Result<BackendTlsStream, ClientTlsError> {
-    let (result, has_certificate) = faults::observe(TlsConnector::from(config).connect(server, tcp)).await;
+    let (result, has_certificate) = progress::observe(TlsConnector::from(config).connect(server, tcp)).await;
     result.map_err(|error| match crate::causes::tls_error(&error) {
         Some(rustls::Error::InvalidCertificate(reason)) => explain_certificate(reason),
         Some(

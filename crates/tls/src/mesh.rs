@@ -2,7 +2,7 @@
 //!
 //! Clients without a certificate are accepted without an identity. The handshake fails for a certificate that does
 //! not chain to a mesh root, is revoked, has not exactly one URI name, or belongs to another trust domain. When roots
-//! or revocation lists change or a certificate expires, open connections are checked again. The authorities for
+//! or revocation lists change, open connections are checked again. The authorities for
 //! public clients are separate and provide no identity.
 
 use std::cell::{OnceCell, RefCell};
@@ -135,8 +135,12 @@ impl MeshTrust {
         if before.is_none_or(|before| {
             self.expired != before.expired || self.trust.may_reject(chain, &before.trust)
         }) {
-            let now = UnixTime::now().as_secs().min(not_after);
-            match self.trust.validate(leaf, above, Purpose::Client, now).map_err(|refusal| refusal.error) {
+            let now = UnixTime::now().as_secs();
+            match self
+                .trust
+                .validate_again(leaf, above, now.min(not_after), now)
+                .map_err(|refusal| refusal.error)
+            {
                 Ok(_) => {}
                 Err(ChainError::Revoked) => return ChainStatus::Revoked,
                 Err(_) => return ChainStatus::Untrusted,
@@ -249,6 +253,10 @@ impl MeshClient {
     /// Last second in which the whole chain is valid, in Unix time.
     pub fn not_after(&self) -> u64 {
         self.not_after
+    }
+
+    pub fn has_expired(&self) -> bool {
+        UnixTime::now().as_secs() > self.not_after
     }
 
     /// The element for `x-forwarded-client-cert`, created on first use. `by` is the SPIFFE ID of the gateway.

@@ -10,6 +10,7 @@ mod checks;
 mod der;
 mod error;
 mod findings;
+mod link;
 mod lists;
 mod name_constraints;
 mod names;
@@ -35,6 +36,9 @@ pub use lists::RevocationList;
 pub use name_constraints::permitted_uri_host;
 use search::Search;
 pub(crate) use signature::PSS_SCHEMES;
+
+/// Certificates of one path, with the leaf and the anchor.
+const MAX_LENGTH: usize = 12;
 
 /// Where peers differ in their rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,9 +119,31 @@ impl Trust {
         purpose: Purpose,
         now: u64,
     ) -> Result<ValidPath, Refusal> {
+        self.validate_at(leaf, above, purpose, (now, now))
+    }
+
+    /// For a client whose connection outlives its certificates: their dates are judged at `then`, and only those of the
+    /// bundle at `now`.
+    pub(crate) fn validate_again(
+        &self,
+        leaf: &CertificateDer<'_>,
+        above: &[CertificateDer<'_>],
+        then: u64,
+        now: u64,
+    ) -> Result<ValidPath, Refusal> {
+        self.validate_at(leaf, above, Purpose::Client, (then, now))
+    }
+
+    fn validate_at(
+        &self,
+        leaf: &CertificateDer<'_>,
+        above: &[CertificateDer<'_>],
+        purpose: Purpose,
+        (then, now): (u64, u64),
+    ) -> Result<ValidPath, Refusal> {
         let leaf = Certificate::parse(leaf).ok_or(Refusal::unreadable())?;
         let refuse = |error| Refusal::new(error, &leaf);
-        leaf.check_time(now).map_err(refuse)?;
+        leaf.check_time(then).map_err(refuse)?;
         if self.profile == Profile::Mesh && leaf.is_ca() {
             return Err(refuse(ChainError::LeafIsCa));
         }
@@ -131,7 +157,7 @@ impl Trust {
         }
         let unknown = above.iter().filter(|der| !self.bundle.contains(der));
         let presented: Vec<_> = unknown.filter_map(|der| Certificate::parse(der)).collect();
-        Search::new(self, &presented, purpose, now).of_leaf(&leaf)
+        Search::new(self, &presented, purpose, now).of_leaf(&leaf, then)
     }
 
     /// Whether `chain` can have become invalid by a change from `before`, apart from its dates. It verifies no signature.
@@ -167,13 +193,15 @@ impl Trust {
         current.filter_map(|it| Some(it.raw_subject()?.into())).collect()
     }
 
-    /// The `nextUpdate` of each complete list that no newer one replaces, in Unix seconds.
-    pub fn list_ends(&self) -> impl Iterator<Item = u64> {
+    /// The complete lists that no newer one replaces.
+    pub fn current_lists(&self) -> impl Iterator<Item = &RevocationList> {
         let is_replaced = |list: &RevocationList| self.lists.iter().any(|other| other.replaces(list));
-        self.lists
-            .iter()
-            .filter(move |list| !list.is_delta && !is_replaced(list))
-            .filter_map(|list| list.next_update)
+        self.lists.iter().map(|list| &**list).filter(move |list| !list.is_delta && !is_replaced(list))
+    }
+
+    /// The `nextUpdate` of each of them, in Unix seconds.
+    pub fn list_ends(&self) -> impl Iterator<Item = u64> {
+        self.current_lists().filter_map(|list| list.next_update)
     }
 }
 

@@ -1,6 +1,8 @@
 //! Verification of peers in a handshake, for clients and servers. [`PeerVerifier`] verifies that the peer has the
 //! private key of its certificate, and an [`ExpectedPeer`] decides whether the certificate is accepted.
 
+pub(crate) mod progress;
+
 use std::fmt;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -123,7 +125,7 @@ impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        crate::client::note_certificate();
+        progress::note_certificate();
         self.expected.admits(&PresentedChain { leaf, above, now })?;
         self.expected.admits_name(leaf, name)?;
         Ok(ServerCertVerified::assertion())

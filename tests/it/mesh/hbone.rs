@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use http::{Method, Uri};
 use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::PemPair;
+use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
 use portcullis::testing::hbone::{ConnectResponse, NodeProxy};
 use portcullis::testing::tcp::TcpBackend;
 use portcullis::testing::{TEST_TIMEOUT, eventually, eventually_async};
+use portcullis_base::clock::now;
 
 use super::setup::{
     Ca, GATEWAY, JOB, Mesh, WEB, authorization, authorization_rule, bundle, peer_authentication,
@@ -44,6 +45,37 @@ async fn an_extended_connect_opens_no_tunnel() {
     let (response, _stream) = proxy.sender.send_request(request, false).unwrap();
     assert_eq!(response.await.unwrap_err().reason(), Some(h2::Reason::PROTOCOL_ERROR));
     assert_eq!(backend.accepted(), accepted);
+}
+
+#[tokio::test]
+async fn a_tunnel_outlives_its_certificate_until_that_is_revoked() {
+    let (backend, root) = (TcpBackend::echo(), Authority::new("mesh"));
+    for closes in [false, true] {
+        let setup = Setup::new()
+            .named("roots.yaml", &bundle(&root.pem(), ""))
+            .secret("mesh", &root.workload(GATEWAY).issue())
+            .setting("hbone-certificate: default/mesh");
+        let mesh =
+            Mesh::start(setup, Ca::new(), backend.address, &[&format!("mesh-close-at-expiry: {closes}")]);
+        let (end, mut node, mut tunnel) =
+            eventually_async("a tunnel before the certificate expires", async || {
+                let end = now() + 2;
+                let pair = root.workload(WEB).serial(9).valid(end - 60, end).issue();
+                let mut node = NodeProxy::connect(mesh.hbone, Some(&pair)).await.ok()?;
+                let tunnel =
+                    node.open(&backend.address.to_string()).await.ok().filter(|it| it.status == 200)?;
+                Some((end, node, tunnel))
+            })
+            .await;
+        if !closes {
+            eventually_async("the expiry", async || now() > end + 1).await;
+            tunnel.echo("still open").await.unwrap();
+            let refused = node.open(&backend.address.to_string()).await.err().unwrap();
+            assert!(refused.is_go_away(), "the node is told to connect again: {refused}");
+            mesh.gateway.write("roots.yaml", &bundle(&root.pem(), &root.revocation_list(&[9])));
+        }
+        assert!(tunnel.rest().await.is_err(), "it is cut");
+    }
 }
 
 #[tokio::test]

@@ -128,7 +128,7 @@ fn connections_close_when_certificate_or_root_expire() {
         (client.next_response()?.status == 200).then_some((short, client))
     });
     of_short.assert_closed();
-    assert!(!is_served(&mesh, &short), "it has ended");
+    eventually("it has ended", || !is_served(&mesh, &short));
     assert_eq!(of_new.get("a.example", "/").status, 200);
 }
 

@@ -25,6 +25,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_net::drain::DrainWatch;
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::mesh_services::AppProtocol;
+use portcullis_snapshot::policies::Reason;
 use portcullis_tls::mesh::MeshClient;
 use tokio::task::spawn_local;
 
@@ -141,6 +142,9 @@ impl<S: Services> Hbone<S> {
         let connect = Connect { stream: TunnelStream::new(body, response), record, is_accepted: false };
         match self.target(&request) {
             Err(error) => self.refuse(connect, TunnelRefusal::bad_target(error)),
+            Ok(_) if self.client.as_ref().is_some_and(|client| client.has_expired()) => {
+                self.refuse(connect, TunnelRefusal::denied(Reason::Untrusted));
+            }
             Ok(TunnelTarget::Pod(pod)) => {
                 let guard = self.register();
                 self.open(connect, &guard, self.connect_pod(pod, &guard)).await;

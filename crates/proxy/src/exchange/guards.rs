@@ -73,6 +73,8 @@ struct Exchange {
     /// With the revision of the snapshot at its last check.
     grant: Option<(Rc<Grant>, Option<u64>)>,
     in_flight: Option<InFlight>,
+    /// The client's certificate had expired before the exchange or its tunnel was opened.
+    is_late: bool,
     denied: bool,
     waker: Option<Waker>,
 }
@@ -138,7 +140,7 @@ impl Exchange {
 
     fn verify_certificate(&self, snapshot: &Snapshot, now: impl Fn() -> u64) -> Result<(), Reason> {
         let Some(client) = &self.peer.client else { return Ok(()) };
-        if now() > client.not_after() {
+        if self.is_late || snapshot.settings.mesh_close_at_expiry && now() > client.not_after() {
             return Err(Reason::Untrusted);
         }
         match snapshot.trust.as_ref().map(|trust| client.chain_status(trust)) {
@@ -194,6 +196,7 @@ fn outcome(Decision { allowed, policy, reason }: Decision<'_>) -> Result<PolicyD
 impl ExchangeRegistry {
     pub fn register(&self, peer: Peer) -> ExchangeGuard {
         let exchange = Exchange {
+            is_late: peer.client.as_ref().is_some_and(|client| client.has_expired()),
             peer,
             destination: None,
             service: None,
@@ -203,7 +206,9 @@ impl ExchangeRegistry {
             denied: false,
             waker: None,
         };
-        self.0.next_expiry.set(self.0.next_expiry.get().min(exchange.certificate_expiry()));
+        if !exchange.is_late {
+            self.0.next_expiry.set(self.0.next_expiry.get().min(exchange.certificate_expiry()));
+        }
         ExchangeGuard { registry: self.clone(), key: self.0.exchanges.borrow_mut().insert(exchange) }
     }
 
@@ -240,7 +245,7 @@ impl ExchangeRegistry {
                 exchange.denied = true;
                 wakers.extend(exchange.waker.take());
                 self.count(PolicyDecision { policy: denial.policy, reason: denial.reason });
-            } else {
+            } else if now <= exchange.certificate_expiry() {
                 next_expiry = next_expiry.min(exchange.certificate_expiry());
             }
         }
@@ -299,6 +304,8 @@ impl ExchangeGuard {
     pub fn set_service(&self, tunnel: &Rc<ServiceTunnel>, request: Option<RequestAttributes>) {
         if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
             exchange.service = Some(Box::new(ServiceExchange { tunnel: tunnel.clone(), request }));
+            // It is part of the stream that the tunnel is.
+            exchange.is_late = false;
         }
     }
 

@@ -8,6 +8,7 @@ use std::os::fd::RawFd;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use portcullis_base::clock;
@@ -205,6 +206,7 @@ pub async fn serve(
         }
         Some(AcceptOutcome::Challenged) | None => return,
     };
+    let mesh_client = mesh_client.map(|client| (client, drain.connection.clone()));
     if is_http2 {
         let mut serving =
             Box::pin(http2::serve(&worker.state, stream, client, Http2Limits::new(&settings), drain));
@@ -236,6 +238,7 @@ async fn serve_tunnels(
             let stream = ClientStream::Tls(stream);
             let tunnels =
                 Hbone::new(worker.clone(), worker.state.clone(), peer, local, client.clone(), &drain);
+            let client = client.map(|client| (client, drain.connection.clone()));
             let serving = pin!(Rc::new(tunnels).serve(stream, Http2Limits::new(settings), drain));
             worker.serve_while_trusted(peer, client, serving).await;
         }
@@ -375,23 +378,31 @@ impl Worker {
         }
     }
 
-    /// Serves a connection. If the client has a mesh certificate, closes the connection when that is no longer valid.
+    /// Serves a connection. If the client has a mesh certificate, closes the connection when that is no longer trusted,
+    /// and drains it when that is about to expire, so that the client opens its next streams with a new one.
     async fn serve_while_trusted(
         &self,
         peer: SocketAddr,
-        client: Option<Rc<MeshClient>>,
+        client: Option<(Rc<MeshClient>, Rc<OpenConnection>)>,
         mut serving: Pin<&mut impl Future<Output = ()>>,
     ) {
-        let Some(client) = client else { return serving.await };
+        /// Time for the client to learn of the drain while its certificate still opens streams, in seconds.
+        const NOTICE: u64 = 5;
+        let Some((client, connection)) = client else { return serving.await };
+        let left = client.not_after().saturating_sub(clock::seconds() + NOTICE);
+        // Boxed, to keep the connections of other clients small.
+        let mut notice = Box::pin(tokio::time::sleep(Duration::from_secs(left)));
         let source = peer.ip().to_canonical();
         let guard = self.state.exchanges.register(Peer { source, client: Some(client), connection: None });
         // The trusted CAs or CRLs may have changed during the handshake.
         if self.state.with_snapshot(|snapshot| guard.check(snapshot)).is_err() {
             return;
         }
-        poll_fn(|cx| match guard.poll_denied(cx) {
-            Poll::Ready(()) => Poll::Ready(()),
-            Poll::Pending => serving.as_mut().poll(cx),
+        poll_fn(|cx| {
+            if notice.as_mut().poll(cx).is_ready() {
+                connection.retire();
+            }
+            if guard.poll_denied(cx).is_ready() { Poll::Ready(()) } else { serving.as_mut().poll(cx) }
         })
         .await;
     }

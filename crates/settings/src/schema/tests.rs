@@ -72,6 +72,7 @@ fn lists_settings_that_require_a_restart() {
         "ca-bundle-port",
         "ca-cluster-id",
         "ca-dir",
+        "ca-replace-root",
         "ca-custom-dns-names",
         "ca-enable-namespaces-by-default",
         "ca-prune-dns-names",

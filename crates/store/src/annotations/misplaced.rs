@@ -7,10 +7,10 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity, Short};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 
+use super::crl_urls;
 use super::mistakes::Annotated;
 pub use super::mistakes::EMPTY;
 use super::{NGINX_PREFIX, OWN_PREFIX, field_of_key, row_named, service_rows, spelling};
-use crate::list_downloads;
 use crate::near_misses::words::nearest;
 
 pub const REASON: &str = "MisplacedAnnotation";
@@ -89,8 +89,8 @@ pub(crate) fn in_infrastructure(gateway: &ObjectRef, annotations: &Map) -> Vec<D
 pub(crate) fn wrong_object(object: &ObjectRef, annotations: &Map, labels: &Map) -> Vec<Diagnostic> {
     let misplaced = guards(annotations, NGINX_PREFIX, |_| true).take(MAX_REPORTED);
     let misplaced = misplaced.map(|(key, name)| belongs_on_route(object, field_of_key(key), name));
-    let of_lists = annotations.keys().filter(|key| list_downloads::is_meant(key)).take(MAX_REPORTED);
-    let of_lists = of_lists.map(|key| warning(object, field_of_key(key), list_downloads::MISPLACED));
+    let of_lists = annotations.keys().filter(|key| crl_urls::is_meant(key)).take(MAX_REPORTED);
+    let of_lists = of_lists.map(|key| warning(object, field_of_key(key), crl_urls::MISPLACED));
     misplaced.chain(of_lists).chain(among_labels(object, labels)).collect()
 }
 

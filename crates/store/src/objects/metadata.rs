@@ -8,9 +8,9 @@ use time::format_description::well_known::Rfc3339;
 use super::field::quoted;
 use super::secret::ACCEPT;
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
-use crate::annotations::may_restrict;
+use crate::annotations::{crl_urls, may_restrict};
+use crate::guard_annotations;
 use crate::near_misses::words::nearest;
-use crate::{guard_annotations, list_downloads};
 
 /// A copy of the whole object, which only `kubectl apply` reads.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -62,7 +62,7 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
     let mut read = BTreeMap::new();
     let Some(all) = metadata.get("annotations") else { return read };
     for (key, field) in all.entries(&mut Diagnostics::new()) {
-        if list_downloads::is_meant(key) {
+        if crl_urls::is_meant(key) {
             read.insert(key.to_owned(), field.text(diagnostics).unwrap_or_default().to_owned());
         } else if key != ACCEPT {
             if nearest(key, [ACCEPT]).is_some() {

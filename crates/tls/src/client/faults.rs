@@ -1,6 +1,5 @@
 //! Finds out why TLS to a backend has failed. Some causes only show after the handshake.
 
-use std::cell::Cell;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -11,22 +10,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::BackendTlsStream;
 use crate::causes::tls_error;
-
-tokio::task_local! {
-    static HAS_CERTIFICATE: Cell<bool>;
-}
-
-/// Also returns whether the server got as far as its certificate, which rustls does not say after a failure.
-pub(super) async fn observe<H: Future>(handshake: H) -> (H::Output, bool) {
-    HAS_CERTIFICATE
-        .scope(Cell::new(false), async { (handshake.await, HAS_CERTIFICATE.with(Cell::get)) })
-        .await
-}
-
-pub fn note_certificate() {
-    // Fails outside of `observe`.
-    let _ = HAS_CERTIFICATE.try_with(|it| it.set(true));
-}
 
 /// `error` is `None` if the connection ended without an alert.
 pub(super) fn of_handshake(error: Option<&Error>, has_certificate: bool) -> TlsFault {

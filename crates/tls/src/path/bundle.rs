@@ -5,9 +5,8 @@ use std::collections::{HashMap, HashSet};
 use rustls_pki_types::CertificateDer;
 
 use super::names::Name;
-use super::search::MAX_LENGTH;
 use super::signature::Signatures;
-use super::{Certificate, ChainError, TrustError};
+use super::{Certificate, ChainError, MAX_LENGTH, TrustError};
 
 /// Signatures that are verified to sort one bundle. Only certificates without matching key identifiers need one.
 const MAX_SIGNATURES: usize = 256;

@@ -1,38 +1,20 @@
 //! Validates one path (RFC 5280, section 6.1). As in OpenSSL, the extensions and dates of the anchor count too, and an
 //! extended key usage of a CA restricts its leaves.
 
-use super::bundle::Trusted;
+use super::link::Link;
 use super::names::GeneralName;
 use super::signature::Signatures;
 use super::{
     Certificate, ChainError, Profile, Purpose, Trust, ValidPath, name_constraints, policies, revocation,
 };
 
-#[derive(Clone, Copy)]
-pub enum Link<'a> {
-    Leaf(&'a Certificate),
-    Presented(&'a Certificate),
-    Trusted(&'a Trusted),
-}
-
-impl<'a> Link<'a> {
-    pub fn certificate(self) -> &'a Certificate {
-        match self {
-            Self::Leaf(certificate) | Self::Presented(certificate) => certificate,
-            Self::Trusted(trusted) => &trusted.certificate,
-        }
-    }
-
-    pub fn is_anchor(self) -> bool {
-        matches!(self, Self::Trusted(trusted) if trusted.is_anchor())
-    }
-}
-
 pub struct Checks<'a> {
     pub trust: &'a Trust,
     pub purpose: Purpose,
     /// In Unix seconds.
     pub now: u64,
+    /// Takes the place of `now` for the certificates of the peer.
+    pub presented_at: u64,
     pub signatures: Signatures,
     /// How many names and policies may still be compared.
     pub comparisons: usize,
@@ -84,7 +66,7 @@ impl<'a> Checks<'a> {
     fn check_certificate(&self, link: Link<'_>, below: &[Link<'_>]) -> Result<(), ChainError> {
         let certificate = link.certificate();
         certificate.extensions.defect.map_or(Ok(()), Err)?;
-        certificate.check_time(self.now)?;
+        certificate.check_time(if let Link::Trusted(_) = link { self.now } else { self.presented_at })?;
         if let Link::Leaf(_) = link {
             certificate.key.check_size()?;
             return if certificate.has_key_usage(self.purpose) { Ok(()) } else { Err(ChainError::KeyUsage) };

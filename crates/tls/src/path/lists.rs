@@ -28,7 +28,7 @@ pub struct RevocationList {
     pub(super) issuer_text: String,
     pub(super) issuer_key_id: Option<Box<[u8]>>,
     /// In Unix seconds.
-    this_update: u64,
+    pub this_update: u64,
     pub next_update: Option<u64>,
     number: Box<[u8]>,
     /// It only has the changes since a complete list.
@@ -168,6 +168,15 @@ impl RevocationList {
         self.signed.der()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.revoked.0.is_empty()
+    }
+
+    /// Whether its issuer has this name, in DER.
+    pub fn is_of(&self, name: &[u8]) -> bool {
+        Name::read(name).is_some_and(|name| name == self.issuer)
+    }
+
     /// Whether it has the issuer and the serial number of `certificate`, whichever key has signed it.
     pub(super) fn names(&self, certificate: &Certificate) -> bool {
         self.issuer == certificate.issuer && self.revoked.contains(&certificate.serial, self.der())
@@ -214,7 +223,8 @@ impl RevocationList {
             && (other.is_delta || !self.is_delta)
     }
 
-    fn is_same_series(&self, other: &Self) -> bool {
+    /// Whether both have the same issuer, key and scope.
+    pub fn is_same_series(&self, other: &Self) -> bool {
         let has_same_key = match (self.signed.known_signer(), other.signed.known_signer()) {
             (None, None) => self.issuer_key_id == other.issuer_key_id,
             (own, other) => own == other,

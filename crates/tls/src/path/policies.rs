@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::checks::Link;
 use super::der::{Element, OID};
+use super::link::Link;
 use super::{Certificate, ChainError};
 
 /// The contents of an OID.

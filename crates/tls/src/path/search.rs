@@ -4,12 +4,11 @@
 //! compute with a key that no trusted CA has certified.
 
 use super::bundle::Trusted;
-use super::checks::{Checks, Link};
+use super::checks::Checks;
+use super::link::Link;
 use super::signature::Signatures;
-use super::{Certificate, ChainError, Purpose, Refusal, Trust, ValidPath};
+use super::{Certificate, ChainError, MAX_LENGTH, Purpose, Refusal, Trust, ValidPath};
 
-/// Certificates of one path, with the leaf and the anchor.
-pub const MAX_LENGTH: usize = 12;
 // The limits of one search, for all its paths together.
 const MAX_CANDIDATES: usize = 256;
 const MAX_SIGNATURES: usize = 100;
@@ -26,11 +25,13 @@ pub struct Search<'a> {
 impl<'a> Search<'a> {
     pub fn new(trust: &'a Trust, presented: &'a [Certificate], purpose: Purpose, now: u64) -> Self {
         let (signatures, comparisons) = (Signatures(MAX_SIGNATURES), MAX_COMPARISONS);
-        let checks = Checks { trust, purpose, now, signatures, comparisons };
+        let checks = Checks { trust, purpose, now, presented_at: now, signatures, comparisons };
         Self { checks, presented, candidates_left: MAX_CANDIDATES, failure: None }
     }
 
-    pub fn of_leaf(self, leaf: &'a Certificate) -> Result<ValidPath, Refusal> {
+    /// `presented_at` is when the certificates of the peer must be valid.
+    pub fn of_leaf(mut self, leaf: &'a Certificate, presented_at: u64) -> Result<ValidPath, Refusal> {
+        self.checks.presented_at = presented_at;
         self.run(Link::Leaf(leaf))
     }
 

@@ -81,7 +81,7 @@ fn an_intermediate_in_the_bundle_is_checked_but_needs_no_list_and_adds_no_depth(
     assert_eq!(findings(whole, &with_root(&[2])), ["Unusable"]);
 
     let awaiting = Trust::new(Profile::Edge, &ders(whole), &own).unwrap().with_lists([], true);
-    let refusal = awaiting.validate(&ders(&chain)[0], &[], Purpose::Client, NOW).unwrap_err();
+    let refusal = awaiting.validate(&ders(&chain)[0], &[], Purpose::Client, clock::seconds()).unwrap_err();
     assert_eq!(refusal.error, NoList, "the list of the root may be the one that is awaited");
 }
 

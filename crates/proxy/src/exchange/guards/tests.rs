@@ -188,9 +188,19 @@ fn client(end: i64) -> Peer {
 }
 
 #[tokio::test]
-async fn closes_connections_when_the_client_certificate_expires() {
-    let registry = ExchangeRegistry::default();
-    let open = snapshot(1, false);
+async fn only_new_exchanges_need_a_valid_certificate() {
+    let (registry, open, present) = (ExchangeRegistry::default(), snapshot(1, false), clock::seconds());
+    let lasting = registry.register(client(i64::try_from(present).unwrap() + 3600));
+    registry.reauthorize(&open, present + 3601);
+    assert!(!is_denied(&lasting).await && registry.time_to_next_expiry(present + 3601).is_none());
+    let late = registry.register(client(i64::try_from(present).unwrap() - 1));
+    assert_eq!(authorize(&late, &open, "10.0.0.1:80").unwrap_err().reason, Reason::Untrusted);
+}
+
+#[tokio::test]
+async fn a_setting_closes_connections_when_the_client_certificate_expires() {
+    let (registry, mut open) = (ExchangeRegistry::default(), snapshot(1, false));
+    Arc::make_mut(&mut open.settings).mesh_close_at_expiry = true;
     let present = clock::seconds();
     assert_eq!(registry.time_to_next_expiry(present), None);
     let end = present + 3600;
