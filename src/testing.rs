@@ -6,6 +6,7 @@ pub mod client;
 pub mod fuzz;
 pub mod hbone;
 pub mod knot;
+pub mod mesh_traffic;
 pub mod openssl;
 pub mod pebble;
 pub mod process;

@@ -446,3 +446,28 @@ fn the_gateway_issues_host_certificates_with_a_plugged_in_ca() {
     let metrics = gateway.admin("/metrics").unwrap().body;
     assert!(metrics.contains("\nportcullis_ca_host_certificate_count 2\n"), "{metrics}");
 }
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn a_ca_without_its_secret_waits_for_it_and_changes_nothing() {
+    let plane = ControlPlane::start_private();
+    plane.namespace("istio-system");
+    plane.apply(RBAC);
+    let kubeconfig = kubeconfig(&plane);
+    let roots = || Some(plane.get("default", "configmap", "istio-ca-root-cert").ok()?["data"].clone());
+    let service = Service::start(&plane, &kubeconfig, &[]);
+    let before = eventually("the roots", roots);
+    eventually("the record", || plane.get("istio-system", "configmap", "istio-security"));
+    drop(service);
+    let mut backup = plane.get("istio-system", "secret", "istio-ca-secret").unwrap();
+    backup["metadata"].as_object_mut().unwrap().retain(|key, _| key == "name" || key == "namespace");
+    plane.kubectl(&["-n", "istio-system", "delete", "secret", "istio-ca-secret"]);
+
+    let service = Service::start(&plane, &kubeconfig, &["--admin-address=127.0.0.1:0"]);
+    eventually("the CA waits", || fs::read_to_string(&service.log).unwrap().contains("--replace-root"));
+    assert!(plane.is_missing("istio-system", "secret", "istio-ca-secret"));
+    plane.apply(&backup.to_string());
+    plane.kubectl(&["-n", "default", "create", "serviceaccount", "later"]);
+    identity(&plane, "default", "later");
+    assert_eq!(roots(), Some(before));
+}

@@ -2,6 +2,8 @@
 //! client.
 
 mod citadel;
+mod folders;
+mod procedures;
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};

@@ -234,20 +234,24 @@ fn a_backend_without_a_certificate_of_the_ca_gets_no_request() {
 
 #[test]
 fn a_ca_that_cannot_start_is_reported_and_the_gateway_serves() {
-    let state = State::new();
-    let broken = state.path("broken");
-    std::fs::create_dir(&broken).unwrap();
-    std::fs::write(broken.join("ca-key.pem"), "key").unwrap();
-    let backend = Backend::echo();
-    let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
-    let setup = state.setup(free_port()).service("web", &[backend.address()]).ingress(&ingress);
-    let gateway = setup.setting(&format!("ca-dir: {}", broken.display())).start();
-    assert_eq!(gateway.client().get("a.example", "/").status, 200);
-    eventually("a diagnostic", || {
-        let answer = Client::plain(gateway.admin).get("localhost", "/api/v1/diagnostics");
-        let text = String::from_utf8(answer.body).unwrap();
-        text.contains("WorkloadCaDown") && text.contains("missing ca-cert.pem, root-cert.pem, cert-chain.pem")
-    });
+    for (files, reason, cause) in [
+        (&["ca-key.pem"][..], "WorkloadCaWaiting", "missing ca-cert.pem, root-cert.pem, cert-chain.pem"),
+        (&["tls.crt", "tls.key", "ca.crt"], "WorkloadCaDown", "tls.crt: no certificate found"),
+    ] {
+        let state = State::new();
+        let broken = state.path("broken");
+        std::fs::create_dir(&broken).unwrap();
+        files.iter().for_each(|name| std::fs::write(broken.join(name), "text").unwrap());
+        let backend = Backend::echo();
+        let ingress = Ingress::new("a", "a.example").path("Prefix", "/", "web");
+        let setup = state.setup(free_port()).service("web", &[backend.address()]).ingress(&ingress);
+        let gateway = setup.setting(&format!("ca-dir: {}", broken.display())).start();
+        assert_eq!(gateway.client().get("a.example", "/").status, 200);
+        eventually(reason, || {
+            let text = gateway.admin("/api/v1/diagnostics");
+            text.contains(reason) && text.contains(cause)
+        });
+    }
 }
 
 /// The root, the host certificate and the gateway's client certificate change eight times.

@@ -40,7 +40,7 @@ spec:
         - { name: ca, containerPort: 8060 }
         - { name: admin, containerPort: 15014 }
         readinessProbe:
-          httpGet: { path: /healthz, port: admin }
+          httpGet: { path: /readyz, port: admin }
           periodSeconds: 5
         securityContext:
           allowPrivilegeEscalation: false

@@ -314,6 +314,9 @@ ca:
   clusterDomain: cluster.local
   # With false, only namespaces with the label ca.istio.io/override=true or ca.istio.io/env get Secrets.
   enableNamespacesByDefault: true
+  # SHA-256 fingerprint of a published root to give up, after which no running workload is trusted. The CA names it
+  # when it waits for its Secret. Remove it afterwards.
+  replaceRoot: ""
   # Additional names in Secrets, as account.namespace:name.
   customDnsNames: []
   # Node agents, which request certificates for the pods on their node.

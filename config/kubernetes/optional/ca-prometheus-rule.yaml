@@ -35,6 +35,20 @@ spec:
       annotations:
         summary: "No replica of the CA writes Secrets and ConfigMaps"
         description: "Check its log, and its permissions for the Lease portcullis-ca-leader."
+    - alert: PortcullisCaWaiting
+      expr: max(portcullis_ca_waiting) > 0
+      for: 2m
+      labels: { severity: critical }
+      annotations:
+        summary: "A replica of the CA has no signing certificate for the published roots"
+        description: "Restore the Secret of the CA. Its log has the details."
+    - alert: PortcullisCaTrustProblem
+      expr: max(portcullis_ca_trust_problem) > 0
+      for: 15m
+      labels: { severity: warning }
+      annotations:
+        summary: "The CA refuses a signing certificate, or its roots or revocation lists need attention"
+        description: "Its log and `portcullis ca show` have the reason."
     - alert: PortcullisCaSecretsFail
       expr: increase(citadel_secret_controller_secret_failed_count[10m]) > 0
       for: 30m

@@ -1,16 +1,23 @@
 //! Signing certificate, key, chain and trusted roots of the CA.
 //!
-//! [`Authority::new`] verifies all parts together, so that every [`Authority`] can sign.
+//! [`Authority::new`] verifies all parts together. Each certificate is verified as a peer would, before it is handed out.
 
+mod accepted;
+mod concerns;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::pem;
-use portcullis_tls::path::{ChainError, Profile, Purpose, Refusal, Trust, TrustError, permitted_uri_host};
-use portcullis_tls::spiffe::SpiffeId;
+use portcullis_tls::path::{
+    ChainError, Profile, Purpose, Refusal, RevocationList, Trust, TrustError, ValidPath, permitted_uri_host,
+};
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use time::OffsetDateTime;
 
-use super::bundle::RootBundle;
+use self::accepted::Accepted;
+pub use self::concerns::Concern;
+use super::bundle::{Edition, RootBundle};
 use super::certificate::{Certificate, CertificateError};
 use super::csr::PublicKey;
 use super::identity::WorkloadNames;
@@ -86,6 +93,10 @@ pub enum IssueError {
     Ttl { requested: Duration, max: Duration },
     #[error("signing certificate expired at {0}")]
     SignerExpired(OffsetDateTime),
+    #[error("peers would reject the certificate: {0}")]
+    Rejected(Refusal),
+    #[error("the name constraints of the CA do not permit all of these names: {0}")]
+    Forbidden(String),
     #[error("certificate could not be generated: {0}")]
     Generation(#[from] ProfileError),
 }
@@ -95,8 +106,14 @@ impl IssueError {
         match self {
             Self::Csr(_) => "CSR_ERROR",
             Self::Ttl { .. } => "TTL_ERROR",
-            Self::SignerExpired(_) | Self::Generation(_) => "CERT_GEN_ERROR",
+            Self::SignerExpired(_) | Self::Rejected(_) | Self::Forbidden(_) | Self::Generation(_) => {
+                "CERT_GEN_ERROR"
+            }
         }
+    }
+
+    pub fn is_about_names(&self) -> bool {
+        matches!(self, Self::Forbidden(_))
     }
 
     /// Whether the caller can fix the request.
@@ -116,14 +133,27 @@ pub struct IssuedCertificate {
 #[derive(Debug)]
 pub struct Authority {
     signer: Certificate,
-    key: PrivateKey,
+    key: Arc<PrivateKey>,
     chain: Vec<Certificate>,
     roots: RootBundle,
     revocations: Vec<CertificateRevocationListDer<'static>>,
     /// `roots` and `revocations`.
     trust: Trust,
-    revoked: bool,
+    /// Set if `revocations` name the signing certificate or its chain.
+    revoked: Option<Refusal>,
     expires_at: OffsetDateTime,
+    edition: Edition,
+    inherited: Inherited,
+    accepted: Accepted,
+    /// Of its files, for [`Self::concerns`].
+    flaws: Vec<Concern>,
+}
+
+/// The parts of an authority that are published, but not in its own Secret or files.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Inherited {
+    pub roots: RootBundle,
+    pub lists: Vec<CertificateRevocationListDer<'static>>,
 }
 
 impl Authority {
@@ -147,12 +177,69 @@ impl Authority {
         }
         // A CRL of an intermediate must have a valid signature too.
         trust_in(chain.iter().chain(roots.iter()), &revocations)?;
-        let trust = trust_in(roots.iter(), &revocations)?;
-        let expires_at = path_expiry(&signer, &chain, &roots);
-        let mut authority =
-            Self { signer, key, chain, roots, revocations, trust, revoked: false, expires_at };
-        authority.revoked = authority.self_check(now)?;
-        Ok(authority)
+        let authority = Self {
+            trust: trust_in(roots.iter(), &revocations)?,
+            edition: Edition::of(&signer, &roots),
+            expires_at: signer.not_after,
+            key: Arc::new(key),
+            revoked: None,
+            inherited: Inherited::default(),
+            flaws: Vec::new(),
+            accepted: Accepted::default(),
+            signer,
+            chain,
+            roots,
+            revocations,
+        };
+        authority.checked(now)
+    }
+
+    /// For roots that differ from the stored ones, by expiry or by options.
+    pub(crate) fn of_edition(self, edition: Edition) -> Self {
+        Self { edition, ..self }
+    }
+
+    pub(crate) fn with_flaws(self, flaws: Vec<Concern>) -> Self {
+        Self { flaws, ..self }
+    }
+
+    /// The certificates whose lists concern its workloads.
+    pub(crate) fn issuers(&self) -> impl Iterator<Item = &Certificate> {
+        self.chain.iter().chain(self.roots.iter())
+    }
+
+    pub(crate) fn has_issuer_of(&self, list: &RevocationList) -> bool {
+        self.issuers().any(|it| list.is_of(&it.subject))
+    }
+
+    /// With more roots, and with lists that come on top of its own or replace them.
+    pub(crate) fn inheriting(
+        &self,
+        inherited: Inherited,
+        now: OffsetDateTime,
+    ) -> Result<Self, CaMaterialError> {
+        // What is published must stay so after the signer has expired.
+        let now = now.min(self.expires_at - time::Duration::SECOND);
+        let roots = RootBundle::new(self.roots.iter().chain(inherited.roots.iter()).cloned());
+        let is_current =
+            |own: &&CertificateRevocationListDer<'_>| !inherited.lists.iter().any(|it| replaces(it, own));
+        let revocations: Vec<_> =
+            self.revocations.iter().filter(is_current).chain(&inherited.lists).cloned().collect();
+        let authority = Self {
+            trust: trust_in(roots.iter(), &revocations)?,
+            edition: self.edition,
+            expires_at: self.signer.not_after,
+            key: Arc::clone(&self.key),
+            revoked: None,
+            inherited,
+            flaws: self.flaws.clone(),
+            accepted: Accepted::default(),
+            signer: self.signer.clone(),
+            chain: self.chain.clone(),
+            roots,
+            revocations,
+        };
+        authority.checked(now)
     }
 
     /// Issues a client and server certificate. Its lifetime ends with [`Self::expires_at`] at the latest.
@@ -163,14 +250,10 @@ impl Authority {
         ttl: Duration,
         now: OffsetDateTime,
     ) -> Result<IssuedCertificate, IssueError> {
-        self.sign(
-            public_key,
-            &names.to_subject_names(),
-            names.common_name().as_deref(),
-            Usage::ServerAndClient,
-            ttl,
-            now,
-        )
+        let (common_name, names) = (names.common_name(), names.to_subject_names());
+        let issued =
+            self.sign(public_key, &names, common_name.as_deref(), Usage::ServerAndClient, ttl, now)?;
+        self.verified(issued, now)
     }
 
     /// Issues a server certificate for names that are not a workload identity.
@@ -181,7 +264,80 @@ impl Authority {
         ttl: Duration,
         now: OffsetDateTime,
     ) -> Result<IssuedCertificate, IssueError> {
-        self.sign(public_key, names, None, Usage::Server, ttl, now)
+        self.verified(self.sign(public_key, names, None, Usage::Server, ttl, now)?, now)
+    }
+
+    /// Issues a certificate for this process, also with a revoked signer: the process must run to publish that list.
+    /// Omits the names that constraints forbid, because a single one makes peers reject the others too.
+    pub(super) fn issue_own(
+        &self,
+        public_key: &PublicKey,
+        names: &[SubjectName],
+        usage: Usage,
+        ttl: Duration,
+        now: OffsetDateTime,
+    ) -> Result<IssuedCertificate, IssueError> {
+        let sign = |names: &[SubjectName]| self.sign(public_key, names, None, usage, ttl, now);
+        let is_forbidden = |name: &SubjectName| {
+            let issued = sign(std::slice::from_ref(name)).and_then(|issued| self.verified(issued, now));
+            issued.is_err_and(|error| error.is_about_names())
+        };
+        let (forbidden, permitted): (Vec<_>, Vec<_>) = names.iter().cloned().partition(is_forbidden);
+        if !forbidden.is_empty() {
+            tracing::warn!(names = ?forbidden, "the name constraints of the CA forbid these names of its service, so clients must use others");
+        }
+        sign(if permitted.is_empty() { names } else { &permitted })
+    }
+
+    fn verified(
+        &self,
+        issued: IssuedCertificate,
+        now: OffsetDateTime,
+    ) -> Result<IssuedCertificate, IssueError> {
+        self.validate(&issued.leaf, &self.trust, now).map_err(|refusal| rejection(refusal, &issued.leaf))?;
+        Ok(issued)
+    }
+
+    /// The other purpose differs only in what [`Self::new`] has checked.
+    fn validate(
+        &self,
+        leaf: &CertificateDer<'_>,
+        trust: &Trust,
+        now: OffsetDateTime,
+    ) -> Result<ValidPath, Refusal> {
+        trust.validate(leaf, &ders(&self.chain), Purpose::Server, seconds(now))
+    }
+
+    /// Whether a peer with `trust` accepts the workloads of `trust_domain`.
+    pub(crate) fn is_accepted_by(
+        &self,
+        trust: &Trust,
+        trust_domain: &str,
+        now: OffsetDateTime,
+    ) -> Result<(), IssueError> {
+        let leaf = self.probe(trust_domain, now)?;
+        self.validate(&leaf, trust, now).map(drop).map_err(|refusal| rejection(refusal, &leaf))
+    }
+
+    /// A certificate that is never handed out.
+    fn probe(&self, trust_domain: &str, now: OffsetDateTime) -> Result<CertificateDer<'static>, IssueError> {
+        let name = SubjectName::Uri(format!("spiffe://{trust_domain}/ns/default/sa/default"));
+        let key = PublicKey::from_own_key(&self.key);
+        Ok(self.sign(&key, &[name], None, Usage::ServerAndClient, Duration::MAX, now)?.leaf)
+    }
+
+    /// Fails if no certificate of this authority can be valid, whatever its names.
+    pub fn can_issue(&self, now: OffsetDateTime) -> Result<(), IssueError> {
+        match &self.revoked {
+            Some(refusal) => Err(IssueError::Rejected(refusal.clone())),
+            None if self.expires_at <= now => Err(IssueError::SignerExpired(self.expires_at)),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether peers with the roots and lists of this authority accept a stored chain, leaf first.
+    pub fn accepts(&self, chain: &[Certificate], now: OffsetDateTime) -> bool {
+        self.accepted.check(&self.trust, chain, seconds(now))
     }
 
     fn sign(
@@ -249,7 +405,25 @@ impl Authority {
     /// Whether one of the CRLs revokes the signing certificate or its chain. Peers with that CRL reject all
     /// certificates of this CA.
     pub fn is_revoked(&self) -> bool {
-        self.revoked
+        self.revoked.is_some()
+    }
+
+    /// `None` while it inherits roots, because its own ones are not what is published then.
+    pub(crate) fn published_edition(&self) -> Option<Edition> {
+        self.inherited.roots.is_empty().then_some(self.edition)
+    }
+
+    pub(crate) fn edition(&self) -> Edition {
+        self.edition
+    }
+
+    /// Ignores formatting and the order of the roots.
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        (&self.signer, &self.chain, &self.revocations) == (&other.signer, &other.chain, &other.revocations)
+            && (self.published_edition(), &self.inherited.lists)
+                == (other.published_edition(), &other.inherited.lists)
+            && self.roots.same_as(&other.roots)
+            && self.flaws == other.flaws
     }
 
     /// The roots and CRLs, as peers apply them.
@@ -293,24 +467,28 @@ impl Authority {
         Signer { name: &self.signer.subject, key_id: self.signer.subject_key_id.as_deref(), key: &self.key }
     }
 
-    /// Issues a test certificate and verifies it. Returns whether the CRLs revoke this CA.
-    fn self_check(&self, now: OffsetDateTime) -> Result<bool, CaMaterialError> {
+    /// Verifies a test certificate, which also shows when the chain ends and whether it is revoked.
+    fn checked(self, now: OffsetDateTime) -> Result<Self, CaMaterialError> {
         let failed = |why: &dyn std::fmt::Display| CaMaterialError::NoPathToRoot(why.to_string());
         // The test name must be within the name constraints.
-        let mut certificates = [&self.signer].into_iter().chain(&self.chain).chain(self.roots.iter());
+        let mut certificates = std::iter::once(&self.signer).chain(&self.chain).chain(self.roots.iter());
         let domain = certificates.find_map(|certificate| permitted_uri_host(certificate.der()));
-        let domain = domain.as_deref().unwrap_or("portcullis.invalid");
-        let probe = SpiffeId::new(domain, "self", "check").map_err(|e| failed(&e))?;
-        let names = WorkloadNames::new(probe, Vec::new()).map_err(|e| failed(&e))?;
-        let leaf = self
-            .issue(&PublicKey::from_own_key(&self.key), &names, Duration::from_secs(60), now)
-            .map_err(|e| failed(&e))?;
-        for usage in [Purpose::Server, Purpose::Client] {
-            verify(&leaf.leaf, &self.chain, &self.roots, usage, now).map_err(|why| failed(&why))?;
-        }
-        let above: Vec<_> = self.chain.iter().map(|link| link.der().clone()).collect();
-        let listed = self.trust.validate(&leaf.leaf, &above, Purpose::Server, seconds(now));
-        Ok(listed.is_err_and(|refusal| refusal.error == ChainError::Revoked))
+        let leaf =
+            self.probe(domain.as_deref().unwrap_or("portcullis.invalid"), now).map_err(|it| failed(&it))?;
+        verify(&leaf, &self.chain, &self.roots, Purpose::Client, now).map_err(|why| failed(&why))?;
+        let first =
+            self.validate(&leaf, &trust_in(self.roots.iter(), &[])?, now).map_err(|why| failed(&why))?;
+        // Of several roots for the chain, such as a renewed one and its predecessor, the last to expire counts.
+        let by_root = self
+            .roots
+            .iter()
+            .filter(|root| root.is_self_issued())
+            .filter_map(|root| self.validate(&leaf, &trust_in([root].into_iter(), &[]).ok()?, now).ok());
+        let until = by_root.map(|path| path.until).fold(first.until, u64::max);
+        let expires_at =
+            OffsetDateTime::from_unix_timestamp(until.cast_signed()).map_err(|it| failed(&it))?;
+        let revoked = self.validate(&leaf, &self.trust, now).err();
+        Ok(Self { expires_at, revoked, ..self })
     }
 }
 
@@ -329,12 +507,36 @@ pub fn verify(
     purpose: Purpose,
     now: OffsetDateTime,
 ) -> Result<(), Refusal> {
-    let intermediates: Vec<_> = intermediates.iter().map(|link| link.der().clone()).collect();
     let trust = trust_in(roots.iter(), &[]).map_err(|_| Refusal::about(ChainError::UnknownIssuer, leaf))?;
-    trust.validate(leaf, &intermediates, purpose, seconds(now)).map(drop)
+    trust.validate(leaf, &ders(intermediates), purpose, seconds(now)).map(drop)
 }
 
-fn trust_in<'a>(
+/// A new leaf has no subject and another serial number each time, so its names describe it.
+fn rejection(refusal: Refusal, leaf: &CertificateDer<'static>) -> IssueError {
+    let names = Certificate::from_der(leaf.clone())
+        .map(|it| [it.uris, it.dns_names].concat().join(", "))
+        .unwrap_or_default();
+    match refusal.error {
+        ChainError::Names | ChainError::ExcludedName => IssueError::Forbidden(names),
+        error if refusal == Refusal::about(error, leaf) => {
+            IssueError::Rejected(Refusal { error, certificate: format!("for {names}") })
+        }
+        _ => IssueError::Rejected(refusal),
+    }
+}
+
+fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
+    certificates.iter().map(|it| it.der().clone()).collect()
+}
+
+/// Whether `list` is a later version of `other`.
+fn replaces(list: &[u8], other: &[u8]) -> bool {
+    RevocationList::parse(list)
+        .zip(RevocationList::parse(other))
+        .is_some_and(|(list, other)| list.replaces(&other))
+}
+
+pub(crate) fn trust_in<'a>(
     certificates: impl Iterator<Item = &'a Certificate>,
     lists: &[CertificateRevocationListDer<'static>],
 ) -> Result<Trust, CaMaterialError> {
@@ -374,29 +576,17 @@ fn check_signer(signer: &Certificate, key: &PrivateKey, now: OffsetDateTime) -> 
     Ok(())
 }
 
-/// Of several roots for the chain, such as a renewed one and its predecessor, the last to expire counts.
-fn path_expiry(signer: &Certificate, chain: &[Certificate], roots: &RootBundle) -> OffsetDateTime {
-    let is_anchor =
-        |root: &&Certificate| chain.iter().any(|link| link.issuer == root.subject && link.is_signed_by(root));
-    let root = roots.iter().filter(is_anchor).map(|root| root.not_after).max();
-    chain.iter().map(|link| link.not_after).chain(root).fold(signer.not_after, OffsetDateTime::min)
-}
-
 /// Orders the signing certificate and its issuers up to the root, which is not included.
 fn order_chain(signer: &Certificate, mut pool: Vec<Certificate>, roots: &RootBundle) -> Vec<Certificate> {
     let mut ordered = Vec::new();
     let mut next = Some(signer.clone());
     while let Some(link) = next {
-        if roots.contains(&link) {
+        // Also at an earlier version of a root.
+        if roots.contains(&link) || link.is_self_issued() && roots.has_key_of(&link) {
             break;
         }
         pool.retain(|other| *other != link);
-        let issuer = pool.iter().position(|other| {
-            other.subject == link.issuer
-                && (link.authority_key_id.is_none()
-                    || other.subject_key_id.is_none()
-                    || link.authority_key_id == other.subject_key_id)
-        });
+        let issuer = pool.iter().position(|other| link.is_issued_by(other));
         let above = if link.is_self_issued() { None } else { issuer.map(|at| pool.swap_remove(at)) };
         ordered.push(link);
         next = above;

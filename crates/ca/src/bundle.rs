@@ -2,9 +2,36 @@
 //!
 //! The order is kept for output, the current root first, and ignored by comparisons.
 
+use std::fmt;
+
+use aws_lc_rs::digest::{Context, SHA256};
 use time::OffsetDateTime;
 
 use super::certificate::{Certificate, CertificateError};
+
+/// Identifies a signing certificate together with the roots that are stored beside it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Edition(u64);
+
+impl Edition {
+    pub fn of(signer: &Certificate, roots: &RootBundle) -> Self {
+        let mut roots: Vec<&[u8]> = roots.iter().map(|root| &**root.der()).collect();
+        roots.sort_unstable();
+        let mut digest = Context::new(&SHA256);
+        [&**signer.der()].into_iter().chain(roots).for_each(|der| digest.update(der));
+        Self(digest.finish().as_ref().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte)))
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        u64::from_str_radix(text, 16).ok().map(Self)
+    }
+}
+
+impl fmt::Display for Edition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 pub struct RootBundle {
@@ -65,6 +92,11 @@ impl RootBundle {
         other.contains_all(self)
             && other.roots.first().is_some_and(|current| self.contains(current))
             && other.iter().all(|root| self.contains(root) || is_renewed(root))
+    }
+
+    #[must_use]
+    pub fn without(&self, other: &Self) -> Self {
+        Self { roots: self.iter().filter(|root| !other.contains(root)).cloned().collect() }
     }
 
     pub fn without_expired(self, now: OffsetDateTime) -> Self {

@@ -3,7 +3,10 @@
 //! Two certificates are equal if their DER bytes are equal.
 
 use std::fmt;
+use std::str::FromStr;
 
+use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER;
 use portcullis_base::pem::{self, PemError};
 use portcullis_certs::keys::serial;
 use rustls_pki_types::CertificateDer;
@@ -30,6 +33,27 @@ pub struct Permissions {
     pub can_sign_certificates: bool,
     /// `extendedKeyUsage` is absent or allows both serverAuth and clientAuth.
     pub allows_mutual_tls: bool,
+}
+
+/// SHA-256 of a certificate, in lower-case hexadecimal digits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fingerprint(String);
+
+impl FromStr for Fingerprint {
+    type Err = &'static str;
+
+    /// Also reads the form of `openssl x509 -fingerprint -sha256`.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let digits = text.rsplit('=').next().unwrap_or(text).trim().replace(':', "").to_ascii_lowercase();
+        let is_digest = digits.len() == 64 && digits.bytes().all(|it| it.is_ascii_hexdigit());
+        is_digest.then_some(Self(digits)).ok_or("expected a SHA-256 fingerprint: 64 hexadecimal digits")
+    }
+}
+
+impl fmt::Display for Fingerprint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
 }
 
 #[derive(Clone)]
@@ -82,14 +106,19 @@ impl Certificate {
         self.subject == self.issuer
     }
 
-    /// Checks the signature only, not names and validity.
-    pub fn is_signed_by(&self, issuer: &Self) -> bool {
-        let this = X509Certificate::from_der(&self.der);
-        let issuer = X509Certificate::from_der(&issuer.der);
-        match (this, issuer) {
-            (Ok((_, this)), Ok((_, issuer))) => this.verify_signature(Some(issuer.public_key())).is_ok(),
-            _ => false,
-        }
+    /// Compares names and key identifiers only, not the signature.
+    pub fn is_issued_by(&self, issuer: &Self) -> bool {
+        let ids = self.authority_key_id.as_ref().zip(issuer.subject_key_id.as_ref());
+        self.issuer == issuer.subject && ids.is_none_or(|(named, actual)| named == actual)
+    }
+
+    pub fn fingerprint(&self) -> Fingerprint {
+        Fingerprint(HEXLOWER.encode(digest(&SHA256, &self.der).as_ref()))
+    }
+
+    /// For messages.
+    pub fn describe(&self) -> String {
+        format!("{} (SHA-256 {})", self.subject_text, self.fingerprint())
     }
 
     /// Bounds included (RFC 5280, section 4.1.2.5).

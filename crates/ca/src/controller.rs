@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 use tokio::sync::watch;
 
 use super::accounts::{self, AccountOptions, History, ReconcileSummary};
-use super::authority::Authority;
+use super::authority::{Authority, Concern};
 use super::distribution::{self, Role, RootConfigMaps};
 use super::hosts::{self, HostOptions};
 use super::metrics::Metrics;
@@ -37,7 +37,6 @@ pub struct ControllerOptions {
 pub struct Controller<S> {
     store: S,
     options: ControllerOptions,
-    source: CaSource,
     signing_ca: SigningCa,
     history: History,
     authority: Arc<ArcSwap<Authority>>,
@@ -71,13 +70,12 @@ impl<S: CaStore> Controller<S> {
         metrics: Metrics,
         clock: impl Fn() -> OffsetDateTime,
     ) -> Result<Self, SigningCaError> {
-        let (signing_ca, authority) = SigningCa::load(&store, source, &options.root, &clock).await?;
+        let signing_ca = SigningCa::load(&store, source, &options.root, &clock).await?;
+        let authority = Arc::clone(signing_ca.authority());
         metrics.set_expiry(&authority, clock());
-        warn_if_revoked(&authority);
         Ok(Self {
             store,
             options,
-            source: source.clone(),
             signing_ca,
             history: History::default(),
             authority: Arc::new(ArcSwap::new(authority)),
@@ -100,6 +98,10 @@ impl<S: CaStore> Controller<S> {
         Arc::clone(&self.authority)
     }
 
+    pub fn concerns(&self, now: OffsetDateTime) -> Vec<Concern> {
+        self.authority.load().concerns(now)
+    }
+
     /// Why the last reconciliation could not read, renew or restore the CA certificate.
     pub fn root_error(&self) -> Option<&str> {
         self.root_error.as_deref()
@@ -113,8 +115,9 @@ impl<S: CaStore> Controller<S> {
             let token = token.as_ref().ok();
             token.is_some_and(|token| this.is_steady(token, &this.authority.load(), now))
         };
-        if self.signing_ca.needs_polling() || !steady(self) {
-            self.update_authority(now).await;
+        let has_changed = !steady(self);
+        if has_changed || self.signing_ca.needs_polling() {
+            self.update_authority(has_changed, now).await;
         }
         let authority = self.authority.load_full();
         self.metrics.set_expiry(&authority, now);
@@ -209,24 +212,29 @@ impl<S: CaStore> Controller<S> {
         }
     }
 
-    async fn update_authority(&mut self, now: OffsetDateTime) {
+    async fn update_authority(&mut self, has_store_changed: bool, now: OffsetDateTime) {
         let is_leader = self.is_leader();
-        let changed = self.signing_ca.update(&self.store, &self.authority.load_full(), is_leader, now).await;
-        let error = match &changed {
-            Ok(_) => {
-                let checked = self.signing_ca.check_precedence(&self.store, &self.source, now).await;
-                checked.err().map(|error| error.to_string())
-            }
-            Err(error) => Some(error.to_string()),
-        };
+        let read = if has_store_changed { self.signing_ca.read_published(&self.store).await } else { Ok(()) };
+        let updated = read.and(self.signing_ca.update(&self.store, is_leader, now).await);
+        let error = updated.err().map(|error| error.to_string());
         if let Some(error) = error.as_ref().filter(|error| self.root_error.as_ref() != Some(*error)) {
             tracing::error!(%error, "cannot renew or reload the CA certificate; the current one stays in use");
         }
         self.root_error = error;
-        if let Ok(Some(authority)) = changed {
-            tracing::info!(serial = authority.signer().serial, "the CA signing certificate was replaced");
-            warn_if_revoked(&authority);
-            self.authority.store(authority);
+        let next = self.signing_ca.authority();
+        let previous = self.authority.load_full();
+        if !Arc::ptr_eq(next, &previous) {
+            if previous.is_accepted_by(next.trust(), &self.options.root.trust_domain, now).is_err() {
+                tracing::warn!(
+                    "workloads that read the new roots and lists reject all certificates of the previous signer"
+                );
+            }
+            tracing::info!(
+                serial = next.signer().serial,
+                roots = next.roots().len(),
+                "the CA certificate, its roots or its lists were replaced"
+            );
+            self.authority.store(Arc::clone(next));
         }
     }
 
@@ -287,15 +295,6 @@ fn write_failure(map: &ObjectName, error: &StoreError) -> String {
     let is_immutable = error.to_string().contains("immutable");
     let advice = if is_immutable { "; delete the ConfigMap, and the CA re-creates it" } else { "" };
     format!("cannot write the root certificates to ConfigMap {map}: {error}{advice}")
-}
-
-fn warn_if_revoked(authority: &Authority) {
-    if authority.is_revoked() {
-        tracing::error!(
-            subject = authority.signer().subject_text,
-            "a CRL of the CA revokes its own certificate chain: peers with this CRL reject all issued certificates; replace the CA certificate"
-        );
-    }
 }
 
 fn log_store_error<T>(of: &'static str, result: Result<T, StoreError>) -> Option<T> {

@@ -12,6 +12,7 @@ use portcullis_base::names::object::ObjectName;
 use super::accounts::{self, AccountOptions};
 use super::authority::Authority;
 use super::bundle::RootBundle;
+use super::history;
 use super::ownership::{self, Claim, Claims, OtherWriter, Ownership, Writer, are_unrelated};
 use super::store::{CaStore, Namespace, RawConfigMap, StoreError};
 
@@ -25,7 +26,7 @@ const LEGACY_KEY: &str = "caTLSRootCert";
 
 /// In every namespace; CRLs of a plugged-in CA.
 pub const CRL_MAP: &str = "istio-ca-crl";
-const CRL_KEY: &str = "ca-crl.pem";
+pub(crate) const CRL_KEY: &str = "ca-crl.pem";
 
 /// Namespaces without workloads.
 const IGNORED: [&str; 3] = ["kube-public", "kube-node-lease", "local-path-storage"];
@@ -76,9 +77,8 @@ pub fn parse_bundle(map: &RawConfigMap) -> Option<RootBundle> {
 pub enum Role<'a> {
     /// A running CA, with its options for Secrets if it writes them.
     Service(Option<&'a AccountOptions>),
-    /// A command, which knows neither the namespaces nor the additional roots of a service. It never takes over a
-    /// ConfigMap with unrelated roots. Once a service has run, it creates none, and only exchanges the roots
-    /// `previous` of the CA's Secret.
+    /// A command, which knows neither the namespaces nor the additional roots of a service. It exchanges the roots
+    /// `previous`, and never takes over a ConfigMap with unrelated ones. Once a service has run, it creates none.
     Command { previous: &'a RootBundle },
 }
 
@@ -195,14 +195,14 @@ impl Planner<'_> {
             data: BTreeMap::new(),
             version: None,
         });
+        let is_recorded = *name.name == *LEGACY_MAP && history::record(&mut map, self.authority);
         let is_outdated = self.update(&mut map, &roots);
         if let Some(RawConfigMap { labels, .. }) = with_roots {
             let leave = |report| Step::Leave { claim: self.writer.claim(labels, &roots), report };
-            let is_command = matches!(self.role, Role::Command { .. });
+            let is_foreign = is_unrelated
+                && matches!(self.role, Role::Command { previous } if are_unrelated(&roots, previous));
             match self.writer.ownership(labels, &roots, namespace) {
-                Ownership::Own
-                    if is_command && is_unrelated && (self.is_served || !self.writer.wrote(labels)) =>
-                {
+                Ownership::Own if is_foreign && (self.is_served || !self.writer.wrote(labels)) => {
                     return leave(None);
                 }
                 Ownership::Own => {}
@@ -215,7 +215,7 @@ impl Planner<'_> {
         let is_claim = *name.name == *ROOT_MAP && matches!(self.role, Role::Service(_));
         let needs_label =
             is_claim && (ownership::set_claim(&mut map.labels, yields) || !self.writer.wrote(&map.labels));
-        if !is_outdated && !needs_label {
+        if !is_outdated && !needs_label && !is_recorded {
             return Step::Keep;
         }
         self.writer.mark(&mut map.labels, &if is_crl { RootBundle::default() } else { roots });

@@ -100,18 +100,24 @@ pub struct TestCa {
 
 impl TestCa {
     pub fn root(params: CertificateParams) -> Self {
-        let key = rcgen::KeyPair::generate().unwrap();
-        let root = params.self_signed(&key).unwrap();
-        Self { certificates: vec![Certificate::from_der(root.der().clone()).unwrap()], key: Arc::new(key) }
+        Self::with_key(None, params, rcgen::KeyPair::generate().unwrap().into())
     }
 
     pub fn below(&self, params: CertificateParams) -> Self {
-        let issuer = Issuer::from_ca_cert_der(self.signer().der(), &*self.key).unwrap();
-        let key = rcgen::KeyPair::generate().unwrap();
-        let made = params.signed_by(&key, &issuer).unwrap();
-        let mut certificates = self.certificates.clone();
-        certificates.push(Certificate::from_der(made.der().clone()).unwrap());
-        Self { certificates, key: Arc::new(key) }
+        Self::with_key(Some(self), params, rcgen::KeyPair::generate().unwrap().into())
+    }
+
+    /// Self-signed without an `issuer`.
+    pub fn with_key(issuer: Option<&Self>, params: CertificateParams, key: Arc<rcgen::KeyPair>) -> Self {
+        let made = match issuer {
+            Some(it) => {
+                params.signed_by(&*key, &Issuer::from_ca_cert_der(it.signer().der(), &*it.key).unwrap())
+            }
+            None => params.self_signed(&*key),
+        };
+        let mut certificates = issuer.map(|it| it.certificates.clone()).unwrap_or_default();
+        certificates.push(Certificate::from_der(made.unwrap().der().clone()).unwrap());
+        Self { certificates, key }
     }
 
     pub fn signer(&self) -> &Certificate {
@@ -134,19 +140,27 @@ impl TestCa {
 
 /// A CRL that revokes the certificate with this hexadecimal serial number.
 pub fn revocation_list(ca: &TestCa, serial: &str) -> CertificateRevocationListDer<'static> {
-    let serial: Vec<u8> =
-        (0..serial.len()).step_by(2).map(|at| u8::from_str_radix(&serial[at..at + 2], 16).unwrap()).collect();
+    revocation_list_at(ca, &[serial], NOW)
+}
+
+/// Valid from an hour before `now` to an hour after it.
+pub fn revocation_list_at(
+    ca: &TestCa,
+    serials: &[&str],
+    now: OffsetDateTime,
+) -> CertificateRevocationListDer<'static> {
+    let entry = |serial: &&str| RevokedCertParams {
+        serial_number: SerialNumber::from_slice(&data_encoding::HEXLOWER.decode(serial.as_bytes()).unwrap()),
+        revocation_time: now - hours(1),
+        reason_code: None,
+        invalidity_date: None,
+    };
     let params = CertificateRevocationListParams {
-        this_update: NOW - hours(1),
-        next_update: NOW + hours(1),
+        this_update: now - hours(1),
+        next_update: now + hours(1),
         crl_number: SerialNumber::from(1),
         issuing_distribution_point: None,
-        revoked_certs: vec![RevokedCertParams {
-            serial_number: SerialNumber::from_slice(&serial),
-            revocation_time: NOW - hours(1),
-            reason_code: None,
-            invalidity_date: None,
-        }],
+        revoked_certs: serials.iter().map(entry).collect(),
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let issuer = Issuer::from_ca_cert_der(ca.signer().der(), &*ca.key).unwrap();

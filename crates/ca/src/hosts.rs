@@ -19,7 +19,7 @@ use super::identity::is_dns_name;
 use super::key::{KeyAlgorithm, PrivateKey};
 use super::ownership::Writer;
 use super::profile::SubjectName;
-use super::renewal::{self, GracePeriod, IssueReason, RenewalAction};
+use super::renewal::{GracePeriod, IssueReason, RenewalAction, StoredChain};
 use super::store::{CaStore, IngressHosts, Namespace, RawSecret, StoreError};
 
 pub const SECRET_TYPE: &str = "kubernetes.io/tls";
@@ -159,13 +159,15 @@ pub fn plan(
         (Some(_), Some(existing)) if existing.kind != SECRET_TYPE => return RenewalAction::Unmanaged,
         (Some(hosts), Some(existing)) => (hosts, existing),
     };
-    let leaf = renewal::usable_leaf(existing.bytes(CERTIFICATE), existing.bytes(KEY));
-    let Some(leaf) = leaf else { return RenewalAction::Issue(IssueReason::Unusable) };
+    let stored = StoredChain::read(existing.bytes(CERTIFICATE), existing.bytes(KEY), existing.bytes(ROOTS));
+    let Some(stored @ StoredChain { leaf, .. }) = &stored else {
+        return RenewalAction::Issue(IssueReason::Unusable);
+    };
     // Certificates that are also valid for clients are replaced.
     if !leaf.uris.is_empty() || !leaf.dns_names.iter().eq(hosts) || leaf.permissions.allows_mutual_tls {
         return RenewalAction::Issue(IssueReason::NamesChanged);
     }
-    renewal::plan_current(&leaf, existing.bytes(ROOTS), name, authority, &options.grace, now)
+    stored.plan(name, authority, &options.grace, now)
 }
 
 /// Creates, renews and deletes the Secrets of all hosts. Also returns the rejected hosts by Ingress.
@@ -243,6 +245,7 @@ fn issue(
     now: OffsetDateTime,
 ) -> Result<RawSecret, SecretError> {
     let names: Vec<_> = hosts.iter().cloned().map(SubjectName::Dns).collect();
+    authority.can_issue(now)?;
     let key = PrivateKey::generate(options.key)?;
     let issued = authority.issue_server(&PublicKey::from_own_key(&key), &names, options.lifetime, now)?;
     let mut secret = existing.cloned().unwrap_or_else(|| RawSecret::new(name.clone(), SECRET_TYPE));

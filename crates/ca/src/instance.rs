@@ -25,7 +25,7 @@ use super::authn::impersonation::{Impersonation, Pods};
 use super::authn::issuers::{FetchedKeys, IssuerOptions, Issuers, KeysError};
 use super::authn::jwt::JwtIssuer;
 use super::authn::token_review::TokenReviewer;
-use super::authority::TtlPolicy;
+use super::authority::{Concern, TtlPolicy};
 use super::bundle::RootBundle;
 use super::bundle_endpoint::BundleEndpoint;
 use super::controller::{Controller, ControllerOptions};
@@ -44,6 +44,8 @@ use super::store::{CaStore, ChangeToken};
 
 /// Delay after a change, to process several changes together.
 const DEBOUNCE: Duration = Duration::from_millis(200);
+/// Interval of attempts to load a signer for the published roots.
+const WAITING_INTERVAL: Duration = Duration::from_secs(1);
 /// Lower limit of [`InstanceOptions::resync`].
 const MIN_RESYNC_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -113,15 +115,19 @@ pub enum InstanceError {
     Service(#[from] std::io::Error),
 }
 
-/// A failure of a CA that still issues certificates.
+/// A failure of a CA that keeps running. Completes a sentence whose subject is the CA.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaProblem {
+    #[error("waits, and neither issues nor writes anything: {0}")]
+    Waiting(String),
     #[error("writes no Secrets and ConfigMaps, because it must be able to {requirement}: {error}")]
     Election { requirement: String, error: String },
     #[error("uses the certificate in its memory: {0}")]
     Root(String),
     #[error("cannot provide pod certificates: {0}")]
     PodCertificates(String),
+    #[error(transparent)]
+    Trust(Concern),
 }
 
 pub struct Instance {
@@ -136,11 +142,12 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Loads or creates the CA. Must be called within a Tokio runtime, which then runs the watches.
+    /// Loads or creates the CA, and calls `report` while it has to wait for that. Must be called within a Tokio runtime, which then runs the watches.
     pub async fn start(
         store: AnyStore,
         setup: InstanceOptions,
         metrics: Metrics,
+        report: impl Fn(&[CaProblem]),
     ) -> Result<Self, InstanceError> {
         let store = store.follow(&WatchOptions {
             storage_namespace: setup.controller.root.storage_namespace.clone(),
@@ -152,16 +159,15 @@ impl Instance {
         let (issuers, roots) = (setup.issuers.clone(), setup.issuer_roots.clone());
         let fetched = setup.fetched_keys.clone();
         let issuers = Issuers::load(issuers, setup.audiences.clone(), roots, fetched).await?;
-        let (options, source) = (setup.controller.clone(), &setup.source);
-        let controller = Controller::start(store.clone(), options, source, metrics.clone(), now).await?;
-        let authority = controller.authority();
-        let server_certificate = ServerCertificate::new(csr_tls, &setup.hosts, authority.load_full(), now())?;
         let own = setup.own.as_ref().map(|(account, identity)| {
             let trust_domain = &setup.controller.root.trust_domain;
             let id = SpiffeId::new(trust_domain, &account.namespace, &account.name)?;
             Ok::<_, SpiffeError>(OwnCertificate::new(id, setup.ttl.default, identity.clone()))
         });
         let own = own.transpose()?;
+        let controller = wait_for_signer(&store, &setup, own.as_ref(), &metrics, report).await?;
+        let authority = controller.authority();
+        let server_certificate = ServerCertificate::new(csr_tls, &setup.hosts, authority.load_full(), now())?;
         let authenticators =
             AuthenticatorFactory::new(&store, &setup, &issuers).authenticators(issuers.current());
         let service = CertificateService::new(
@@ -186,12 +192,12 @@ impl Instance {
         })
     }
 
-    /// Runs until `stop` becomes true, then drains open calls. Calls `report` when the problem changes.
+    /// Runs until `stop` becomes true, then drains open calls. Calls `report` when the problems change.
     pub async fn run(
         self,
         listeners: Listeners,
         mut stop: watch::Receiver<bool>,
-        report: impl Fn(Option<&CaProblem>),
+        report: impl Fn(&[CaProblem]),
     ) -> Result<(), InstanceError> {
         let Self { store, setup, mut controller, service, mut server_certificate, mut own, issuers, metrics } =
             self;
@@ -221,7 +227,7 @@ impl Instance {
                 scope: setup.namespaces.clone(),
                 authority: Arc::clone(&authority),
                 is_leader: leadership.is_leader.clone(),
-                metrics: metrics.pod_certificates,
+                metrics: metrics.pod_certificates.clone(),
                 problem: problem_sender,
             };
             let mut stop = stop.clone();
@@ -232,7 +238,7 @@ impl Instance {
                 }
             })?;
         }
-        let mut reported = None;
+        let mut reported = Vec::new();
         if let AnyStore::Kubernetes(store) = &store
             && !setup.trusted.is_empty()
         {
@@ -261,11 +267,13 @@ impl Instance {
                 () = leadership.lost() => {}
                 _ = stop.wait_for(|stop| *stop) => break,
             }
-            let problem = problem(&controller, &leadership)
-                .or_else(|| signer_problem.borrow().clone().map(CaProblem::PodCertificates));
-            if problem != reported {
-                report(problem.as_ref());
-                reported = problem;
+            let mut problems = problems(&controller, &leadership);
+            problems.extend(signer_problem.borrow().clone().map(CaProblem::PodCertificates));
+            let is_about_trust = |it: &CaProblem| matches!(it, CaProblem::Root(_) | CaProblem::Trust(_));
+            metrics.has_problem.set(problems.iter().any(is_about_trust).into());
+            if problems != reported {
+                report(&problems);
+                reported = problems;
             }
             match server_certificate.refresh(&authority.load_full(), now()) {
                 Ok(false) => {}
@@ -369,10 +377,48 @@ pub fn lower_thread_priority() {
     }
 }
 
-fn problem(controller: &Controller<AnyStore>, leadership: &Leadership) -> Option<CaProblem> {
+/// Once it waits, no error ends that: a restore can bring the files back one by one.
+async fn wait_for_signer(
+    store: &AnyStore,
+    setup: &InstanceOptions,
+    own: Option<&OwnCertificate>,
+    metrics: &Metrics,
+    report: impl Fn(&[CaProblem]),
+) -> Result<Controller<AnyStore>, SigningCaError> {
+    let mut reported = None;
+    loop {
+        let started =
+            Controller::start(store.clone(), setup.controller.clone(), &setup.source, metrics.clone(), now)
+                .await;
+        match started {
+            Err(error) if error.lacks_signer() || reported.is_some() => {
+                if let Some(own) = own
+                    && own.borrow(store, &setup.controller.root.storage_namespace, now()).await.is_some()
+                {
+                    tracing::info!(
+                        "the gateway presents the certificate in the Secret of its account while the CA waits"
+                    );
+                }
+                metrics.is_waiting.set(1);
+                let problem = CaProblem::Waiting(error.to_string());
+                if reported.replace(problem.clone()).as_ref() != Some(&problem) {
+                    report(&[problem]);
+                }
+                sleep(WAITING_INTERVAL).await;
+            }
+            other => {
+                metrics.is_waiting.set(0);
+                return other;
+            }
+        }
+    }
+}
+
+fn problems(controller: &Controller<AnyStore>, leadership: &Leadership) -> Vec<CaProblem> {
     let election = |error| CaProblem::Election { requirement: leadership.requirement.clone(), error };
     let root = controller.root_error().map(|error| CaProblem::Root(error.to_owned()));
-    root.or_else(|| leadership.error.borrow().clone().map(election))
+    let concerns = controller.concerns(now()).into_iter().map(CaProblem::Trust);
+    root.into_iter().chain(leadership.error.borrow().clone().map(election)).chain(concerns).collect()
 }
 
 async fn follow_pods(store: KubernetesStore, setup: InstanceOptions, service: Arc<CertificateService>) {

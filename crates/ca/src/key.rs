@@ -47,10 +47,10 @@ impl FromStr for KeyAlgorithm {
 pub enum KeyError {
     #[error("invalid private key: {0}")]
     Pem(#[from] PemError),
-    #[error("invalid private key: expected PKCS#8, PKCS#1 or SEC1")]
+    #[error("invalid private key: expected ECDSA, Ed25519 or RSA (not RSA-PSS) in PKCS#8, PKCS#1 or SEC1")]
     Malformed,
     #[error(
-        "unsupported type of private key: use ECDSA P-256 or P-384, Ed25519, or RSA of 2048 bits or more"
+        "unsupported type of private key: use ECDSA P-256, P-384 or P-521, Ed25519, or RSA of 2048 bits or more"
     )]
     Unsupported,
     #[error("cannot generate a key")]
@@ -137,6 +137,8 @@ impl PrivateKey {
             ("1.2.840.10045.4.3.2", false)
         } else if algorithm == &rcgen::PKCS_ECDSA_P384_SHA384 {
             ("1.2.840.10045.4.3.3", false)
+        } else if algorithm == &rcgen::PKCS_ECDSA_P521_SHA512 {
+            ("1.2.840.10045.4.3.4", false)
         } else if algorithm == &rcgen::PKCS_ED25519 {
             ("1.3.101.112", false)
         } else if algorithm == &rcgen::PKCS_RSA_SHA256 {

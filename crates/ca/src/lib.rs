@@ -1,9 +1,9 @@
 //! Workload CA: a root certificate, certificates for ServiceAccounts and Ingress hosts, and a CSR service.
 //!
 //! ```text
-//! store ──────────► roots / plugged_in ►  Authority ──► accounts (Secrets) ── distribution (ConfigMaps)
-//!                                            ├────────► service (gRPC) ◄── authn
-//!                                            └────────► pod_certificates, bundle_endpoint
+//! store ► roots / plugged_in ► published ► Authority ──► accounts (Secrets) ── distribution (ConfigMaps)
+//!                                             ├────────► service (gRPC) ◄── authn
+//!                                             └────────► pod_certificates, bundle_endpoint
 //! ```
 //!
 //! An [`authority::Authority`] is immutable; rotation and reload replace it. Callers pass the current time. Private
@@ -18,11 +18,13 @@ pub mod certificate;
 pub mod client;
 pub mod controller;
 pub mod csr;
+pub mod discontinuity;
 pub mod distribution;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
+mod history;
 pub mod hosts;
 pub mod identity;
 pub mod instance;
@@ -36,11 +38,14 @@ pub mod plugged_in;
 pub mod pod_certificates;
 mod profile;
 pub mod proto;
+pub mod published;
 pub mod renewal;
 pub mod roots;
 pub mod server_certificate;
 pub mod service;
 pub mod signing_ca;
+#[cfg(test)]
+mod simulation;
 mod source_limit;
 pub mod store;
 pub mod webhook;

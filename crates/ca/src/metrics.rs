@@ -78,6 +78,8 @@ pub struct Metrics {
     pub host_certificates: Number,
     pub host_certificates_failed: Number,
     pub is_leader: Number,
+    pub is_waiting: Number,
+    pub has_problem: Number,
     pub pod_certificates: PodCertificateMetrics,
     accounts_created: Number,
     accounts_deleted: Number,
@@ -158,6 +160,16 @@ impl Metrics {
         let own = registry.sub_registry_with_prefix("portcullis_ca");
         let mut add = |name: &str, help: &str, metric: &Number| own.register(name, help, metric.clone());
         add("leader", "1 if this process writes Secrets and ConfigMaps", &self.is_leader);
+        add(
+            "waiting",
+            "1 while this process has no signing certificate for the published roots",
+            &self.is_waiting,
+        );
+        add(
+            "trust_problem",
+            "1 if a signing certificate is refused or revoked, or a list or root needs attention; the log has the reason",
+            &self.has_problem,
+        );
         add("root_lifetime_seconds", "Lifetime of the root certificate", &self.root_lifetime);
         add(
             "chain_lifetime_seconds",

@@ -168,6 +168,11 @@ impl<'a> Writer<'a> {
     }
 }
 
+/// The storage namespace of the installation that wrote an object last.
+pub fn writer_of(labels: &Labels) -> Option<&str> {
+    labels.get(NAMESPACE_LABEL).map(String::as_str)
+}
+
 /// Labels a ConfigMap with roots as maintained by a service. Returns whether that is a change.
 pub fn set_claim(labels: &mut Labels, yields: bool) -> bool {
     let value = if yields { YIELDS } else { HOLDS };

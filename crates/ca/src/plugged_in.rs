@@ -7,16 +7,18 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::slice;
 
 use portcullis_base::names::object::ObjectName;
-use portcullis_base::text;
+use portcullis_base::{pem, text};
+use portcullis_store::manifest::files::is_hidden;
 use rustls_pki_types::CertificateRevocationListDer;
-use rustls_pki_types::pem::PemObject;
 use time::OffsetDateTime;
 
-use super::authority::{Authority, CaMaterialError};
+use super::authority::{Authority, CaMaterialError, Concern, trust_in};
 use super::bundle::RootBundle;
 use super::certificate::Certificate;
+use super::discontinuity::Discontinuity;
 use super::key::PrivateKey;
 use super::store::{CaStore, RawSecret, SecretBytes, StoreError};
 
@@ -26,7 +28,8 @@ pub const SECRET_NAME: &str = "cacerts";
 /// Istio adds this empty key to a `cacerts` Secret that it generated itself, which is not a plugged-in CA.
 pub(super) const GENERATED_MARKER: &str = "istio-generated";
 
-const CRL_FILE: &str = "ca-crl.pem";
+/// Read in each format.
+const CRL_FILES: [&str; 2] = ["ca-crl.pem", "ca.crl"];
 
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
@@ -37,7 +40,6 @@ struct Format {
     key: &'static str,
     roots: &'static str,
     chain: &'static [&'static str],
-    crl: Option<&'static str>,
 }
 
 const CACERTS: Format = Format {
@@ -45,17 +47,11 @@ const CACERTS: Format = Format {
     key: "ca-key.pem",
     roots: "root-cert.pem",
     chain: &["cert-chain.pem"],
-    crl: Some(CRL_FILE),
 };
 
 /// `tls.crt` contains the signing certificate and its chain.
-const TLS: Format = Format {
-    certificate: "tls.crt",
-    key: "tls.key",
-    roots: "ca.crt",
-    chain: &["tls.crt", "ca.crt"],
-    crl: None,
-};
+const TLS: Format =
+    Format { certificate: "tls.crt", key: "tls.key", roots: "ca.crt", chain: &["tls.crt", "ca.crt"] };
 
 impl Format {
     fn files(&self) -> impl Iterator<Item = &'static str> {
@@ -77,10 +73,8 @@ pub enum PluggedInCaError {
     Unreadable { path: String, reason: String },
     #[error("{0}: the files changed during every attempt to read them")]
     Unstable(String),
-    #[error(
-        "{0}: the new roots must contain all current roots or be a subset of them, otherwise running workloads no longer trust each other; add the new root to the current ones first"
-    )]
-    UnrelatedRoots(String),
+    #[error("{location}: {reason}")]
+    Refused { location: String, reason: Discontinuity },
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -98,6 +92,7 @@ pub struct CaPaths {
 #[derive(Clone, PartialEq, Eq)]
 pub struct CaFiles {
     location: String,
+    /// Files without a known name are not read, and empty here.
     contents: BTreeMap<String, SecretBytes>,
 }
 
@@ -115,7 +110,23 @@ impl CaFiles {
         };
         Self::read_stable(|| {
             let files = CACERTS.files().zip([certificate, key, roots, chain.as_ref().unwrap_or(certificate)]);
-            let contents = files.map(read).collect::<Result<_, PluggedInCaError>>()?;
+            let mut contents: BTreeMap<_, _> = files.map(read).collect::<Result<_, PluggedInCaError>>()?;
+            for name in CRL_FILES {
+                contents.extend(
+                    read_file(&certificate.with_file_name(name))?.map(|it| (name.to_owned(), it.into())),
+                );
+            }
+            let is_used = |path: &PathBuf| {
+                [certificate, key, roots]
+                    .into_iter()
+                    .chain(chain)
+                    .any(|it| it.file_name() == path.file_name())
+                    || CRL_FILES.iter().any(|it| path.ends_with(it))
+            };
+            // By their paths, so that they do not count as files of a format.
+            let others =
+                files_in(&Path::new(".").join(certificate).with_file_name("")).filter(|path| !is_used(path));
+            contents.extend(others.map(|path| (path.display().to_string(), Vec::new().into())));
             Ok(Self { location: certificate.display().to_string(), contents })
         })
     }
@@ -143,11 +154,7 @@ impl CaFiles {
         if self.contents.contains_key(GENERATED_MARKER) {
             return Ok(None);
         }
-        let format = if self.has(TLS.certificate) || (self.has(TLS.key) && !self.has(CACERTS.key)) {
-            TLS
-        } else {
-            CACERTS
-        };
+        let format = self.format();
         let missing: Vec<&'static str> = format.files().filter(|name| !self.has(name)).collect();
         match missing.len() {
             0 => {}
@@ -156,6 +163,10 @@ impl CaFiles {
         }
         let material = |reason| PluggedInCaError::Material { location: self.location.clone(), reason };
         self.assemble(&format, now).map(Some).map_err(material)
+    }
+
+    fn format(&self) -> Format {
+        if self.has(TLS.certificate) || (self.has(TLS.key) && !self.has(CACERTS.key)) { TLS } else { CACERTS }
     }
 
     fn assemble(&self, format: &Format, now: OffsetDateTime) -> Result<Authority, CaMaterialError> {
@@ -171,16 +182,42 @@ impl CaFiles {
         for name in format.chain {
             chain.extend(certificates(name)?);
         }
-        let revocations = match format.crl {
-            Some(name) if self.has(name) => revocation_lists(self.bytes(name))?,
-            _ => Vec::new(),
-        };
-        Authority::new(signer, key, chain, roots, revocations, now)
+        let (revocations, flaws) = self.revocation_lists(&chain, &signer, &roots);
+        Ok(Authority::new(signer, key, chain, roots, revocations, now)?.with_flaws(flaws))
+    }
+
+    /// Those that peers can use. The others stop no issuance, and the published ones stay in their place.
+    fn revocation_lists(
+        &self,
+        chain: &[Certificate],
+        signer: &Certificate,
+        roots: &RootBundle,
+    ) -> (Vec<CertificateRevocationListDer<'static>>, Vec<Concern>) {
+        let (mut usable, mut flaws) = (Vec::new(), Vec::new());
+        for name in CRL_FILES.into_iter().filter(|name| !self.bytes(name).trim_ascii().is_empty()) {
+            let lists = pem::saved(self.bytes(name)).unwrap_or_default();
+            if lists.is_empty() {
+                flaws.push(Concern::ListUnusable(format!(
+                    "{name}, which has no revocation list in PEM or DER"
+                )));
+            }
+            for (at, list) in lists.into_iter().enumerate() {
+                match trust_in(chain.iter().chain([signer]).chain(roots.iter()), slice::from_ref(&list)) {
+                    Ok(_) => usable.push(list),
+                    Err(error) => {
+                        flaws.push(Concern::ListUnusable(format!("list {} in {name} ({error})", at + 1)))
+                    }
+                }
+            }
+        }
+        (usable, flaws)
     }
 
     fn read_once(directory: &Path) -> Result<Self, PluggedInCaError> {
-        let names = CACERTS.files().chain(TLS.files()).chain([CRL_FILE, GENERATED_MARKER]);
-        let mut contents = BTreeMap::new();
+        let names = CACERTS.files().chain(TLS.files()).chain(CRL_FILES).chain([GENERATED_MARKER]);
+        let mut contents: BTreeMap<_, _> = files_in(directory)
+            .filter_map(|path| Some((path.file_name()?.to_string_lossy().into_owned(), Vec::new().into())))
+            .collect();
         for name in names {
             if let Some(bytes) = read_file(&directory.join(name))? {
                 contents.insert(name.to_owned(), bytes.into());
@@ -210,8 +247,6 @@ pub struct PluggedInCa {
     location: Location,
     /// The files in use.
     files: CaFiles,
-    /// The last rejected update. It is retried, because a certificate may become valid later, but reported once.
-    rejected: Option<(CaFiles, PluggedInCaError)>,
 }
 
 impl PluggedInCa {
@@ -248,17 +283,23 @@ impl PluggedInCa {
         matches!(self.location, Location::Directory(_) | Location::Paths(_))
     }
 
-    /// Whether an update was rejected, which may become valid without another change.
-    pub fn has_rejected_update(&self) -> bool {
-        self.rejected.is_some()
+    /// The files beside those in use.
+    pub fn ignored(&self) -> Vec<&str> {
+        let used: Vec<_> = self.files.format().files().chain(CRL_FILES).collect();
+        self.files.contents.keys().map(String::as_str).filter(|name| !used.contains(name)).collect()
     }
 
-    /// Returns the new authority if the CA changed. After an error the current authority stays valid; each error is
-    /// returned once.
+    /// Names the source of a refused authority.
+    pub fn refused(&self, reason: Discontinuity) -> PluggedInCaError {
+        PluggedInCaError::Refused { location: self.files.location.clone(), reason }
+    }
+
+    /// Returns the authority of changed files, if `admit` accepts it. Otherwise the next call tries them again, because
+    /// they can become valid without another change.
     pub async fn reload<S: CaStore>(
         &mut self,
         store: &S,
-        current: &Authority,
+        admit: impl FnOnce(&Authority) -> Result<(), Discontinuity>,
         now: OffsetDateTime,
     ) -> Result<Option<Authority>, PluggedInCaError> {
         let files = match &self.location {
@@ -269,7 +310,14 @@ impl PluggedInCa {
                 None => CaFiles { location: self.files.location.clone(), contents: BTreeMap::new() },
             },
         };
-        self.update(files, current, now)
+        if files == self.files {
+            return Ok(None);
+        }
+        let gone = || PluggedInCaError::NotFound(files.location.clone());
+        let next = files.authority(now)?.ok_or_else(gone)?;
+        admit(&next).map_err(|reason| self.refused(reason))?;
+        self.files = files;
+        Ok(Some(next))
     }
 
     fn new(
@@ -278,69 +326,13 @@ impl PluggedInCa {
         now: OffsetDateTime,
     ) -> Result<Option<(Self, Authority)>, PluggedInCaError> {
         let authority = files.authority(now)?;
-        Ok(authority.map(|authority| (Self { location, files, rejected: None }, authority)))
-    }
-
-    fn update(
-        &mut self,
-        files: CaFiles,
-        current: &Authority,
-        now: OffsetDateTime,
-    ) -> Result<Option<Authority>, PluggedInCaError> {
-        if files == self.files {
-            self.rejected = None;
-            return Ok(None);
-        }
-        match next_authority(&files, current, now) {
-            Ok(next) => {
-                self.files = files;
-                self.rejected = None;
-                Ok(next)
-            }
-            Err(error) => {
-                let refused = Some((files, error.clone()));
-                let said = self.rejected == refused;
-                self.rejected = refused;
-                if said { Ok(None) } else { Err(error) }
-            }
-        }
+        Ok(authority.map(|authority| (Self { location, files }, authority)))
     }
 }
 
-/// Returns `None` if it equals `current`.
-fn next_authority(
-    files: &CaFiles,
-    current: &Authority,
-    now: OffsetDateTime,
-) -> Result<Option<Authority>, PluggedInCaError> {
-    let location = || files.location.clone();
-    let gone = || PluggedInCaError::Incomplete { location: location(), missing: CACERTS.files().collect() };
-    let next = files.authority(now)?.ok_or_else(gone)?;
-    if is_same(current, &next) {
-        return Ok(None);
-    }
-    if !(next.roots().contains_all(current.roots()) || current.roots().contains_all(next.roots())) {
-        return Err(PluggedInCaError::UnrelatedRoots(location()));
-    }
-    Ok(Some(next))
-}
-
-/// Expects at least one CRL.
-fn revocation_lists(text: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, CaMaterialError> {
-    let refused = |why: &str| CaMaterialError::RevocationList(why.to_owned());
-    let lists = CertificateRevocationListDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>();
-    match lists.map_err(|_| refused("malformed PEM"))? {
-        lists if lists.is_empty() => Err(refused("no CRL found")),
-        lists => Ok(lists),
-    }
-}
-
-/// Ignores formatting and the order of the roots.
-fn is_same(one: &Authority, other: &Authority) -> bool {
-    one.signer() == other.signer()
-        && one.chain() == other.chain()
-        && one.roots().same_as(other.roots())
-        && one.revocations() == other.revocations()
+fn files_in(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    entries.filter(|path| !is_hidden(path) && path.is_file())
 }
 
 fn read_file(path: &Path) -> Result<Option<Vec<u8>>, PluggedInCaError> {

@@ -27,6 +27,7 @@ use x509_cert::{Certificate, TbsCertificate, Version};
 
 use super::key::{KeyError, PrivateKey};
 
+const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
 const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
 const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
 
@@ -76,7 +77,7 @@ pub struct SignedCertificate {
     pub serial: String,
 }
 
-/// Critical extensions are SAN, keyUsage (digitalSignature and keyEncipherment) and basicConstraints (CA:FALSE).
+/// Critical extensions are SAN, keyUsage and basicConstraints (CA:FALSE).
 pub fn sign_leaf(leaf: &LeafProfile<'_>, signer: &Signer<'_>) -> Result<SignedCertificate, ProfileError> {
     let subject = match leaf.common_name {
         Some(name) => {
@@ -89,7 +90,7 @@ pub fn sign_leaf(leaf: &LeafProfile<'_>, signer: &Signer<'_>) -> Result<SignedCe
         Usage::Server => vec![SERVER_AUTH],
     };
     let mut extensions = vec![
-        extension(&KeyUsage(KeyUsages::DigitalSignature | KeyUsages::KeyEncipherment), &subject)?,
+        extension(&key_usage(leaf.public_key_info), &subject)?,
         // The library would mark it critical.
         Extension { critical: false, ..extension(&ExtendedKeyUsage(usage), &subject)? },
         extension(&BasicConstraints { ca: false, path_len_constraint: None }, &subject)?,
@@ -101,6 +102,13 @@ pub fn sign_leaf(leaf: &LeafProfile<'_>, signer: &Signer<'_>) -> Result<SignedCe
     // Must be critical if the subject is empty (RFC 5280, section 4.2.1.6).
     extensions.push(Extension { critical: true, ..extension(&SubjectAltName(names), &subject)? });
     sign(subject, leaf.public_key_info, (leaf.not_before, leaf.not_after), extensions, signer)
+}
+
+/// Only RSA keys can encipher (RFC 8813, section 3; RFC 8410, section 5).
+fn key_usage(public_key_info: &[u8]) -> KeyUsage {
+    let is_rsa = SubjectPublicKeyInfoOwned::from_der(public_key_info).is_ok_and(|it| it.algorithm.oid == RSA);
+    let signs = KeyUsages::DigitalSignature;
+    KeyUsage(if is_rsa { signs | KeyUsages::KeyEncipherment } else { signs.into() })
 }
 
 pub struct RootProfile<'a> {

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use portcullis_base::names::object::ObjectName;
+use portcullis_tls::path::Purpose;
 use time::OffsetDateTime;
 
-use super::authority::{Authority, BACKDATE};
+use super::authority::{Authority, BACKDATE, verify};
 use super::bundle::RootBundle;
 use super::certificate::Certificate;
 use super::key::PrivateKey;
@@ -53,8 +54,10 @@ pub enum IssueReason {
     /// The certificate or key does not parse, or they do not match.
     Unusable,
     NamesChanged,
-    /// Not signed by the current signing key.
+    /// Not signed by the current signing key, or with another chain above it.
     SignerChanged,
+    /// Peers reject it, as after a revocation.
+    Rejected,
     /// The account was deleted and re-created with the same name.
     AccountReplaced,
     /// In the grace period, or expired.
@@ -88,48 +91,82 @@ impl Default for GracePeriod {
     }
 }
 
-/// The first certificate of the PEM `chain`, if `key` matches.
-pub fn usable_leaf(chain: &[u8], key: &[u8]) -> Option<Certificate> {
-    let leaf = Certificate::first_from_pem(chain).ok()?;
-    let key = PrivateKey::from_pem(key).ok()?;
-    (leaf.public_key_info == key.public_key_info()).then_some(leaf)
+/// The certificates of a Secret whose key matches.
+pub struct StoredChain {
+    pub leaf: Certificate,
+    /// Leaf first.
+    chain: Vec<Certificate>,
+    /// The bundle in the same Secret.
+    roots: RootBundle,
 }
 
-/// Decides for a certificate with the expected key and names; `roots` is the PEM bundle in the same Secret.
-pub fn plan_current(
-    leaf: &Certificate,
-    roots: &[u8],
-    name: &ObjectName,
-    authority: &Authority,
-    grace: &GracePeriod,
-    now: OffsetDateTime,
-) -> RenewalAction {
-    if !is_signed_with(leaf, authority) {
-        return RenewalAction::Issue(IssueReason::SignerChanged);
+impl StoredChain {
+    /// All in PEM.
+    pub fn read(chain: &[u8], key: &[u8], roots: &[u8]) -> Option<Self> {
+        let (chain, key) = (Certificate::from_pem(chain).ok()?, PrivateKey::from_pem(key).ok()?);
+        let leaf = chain.first().filter(|leaf| leaf.public_key_info == key.public_key_info())?.clone();
+        Some(Self { leaf, chain, roots: RootBundle::from_pem_lossy(roots) })
     }
-    let due = due_at(leaf, name, grace);
-    // If the signing certificate expires first, a new certificate would not be valid for longer.
-    let renewable = authority.expires_at() > leaf.not_after;
-    if renewable && now >= due {
-        return RenewalAction::Issue(IssueReason::Due);
+
+    /// Decides for a certificate with the expected names.
+    pub fn plan(
+        &self,
+        name: &ObjectName,
+        authority: &Authority,
+        grace: &GracePeriod,
+        now: OffsetDateTime,
+    ) -> RenewalAction {
+        // If the signing certificate expires first, a new certificate would not be valid for longer.
+        let due = (authority.expires_at() > self.leaf.not_after).then(|| due_at(&self.leaf, name, grace));
+        // The same key can be certified under another root, which the old chain does not lead to.
+        let has_chain = authority.chain().iter().all(|link| self.chain.contains(link));
+        let reason = if !has_chain || !is_signed_with(&self.leaf, authority, now) {
+            Some(IssueReason::SignerChanged)
+        } else if due.is_some_and(|due| now >= due) {
+            Some(IssueReason::Due)
+        } else {
+            (!authority.accepts(&self.chain, now)).then_some(IssueReason::Rejected)
+        };
+        match reason {
+            Some(reason) if authority.can_issue(now).is_ok() => RenewalAction::Issue(reason),
+            Some(_) => self.keep(authority, None),
+            None => self.keep(authority, due),
+        }
     }
-    let roots = RootBundle::from_pem_lossy(roots);
-    if roots.same_as(authority.roots()) {
-        RenewalAction::Keep { until: renewable.then_some(due) }
-    } else {
-        RenewalAction::UpdateRoots
+
+    /// Decides for a certificate that gets no successor: it stays while it works, until its renewal would be due.
+    pub fn plan_last(
+        &self,
+        name: &ObjectName,
+        authority: &Authority,
+        grace: &GracePeriod,
+        now: OffsetDateTime,
+    ) -> RenewalAction {
+        let due = due_at(&self.leaf, name, grace);
+        if now < due && authority.accepts(&self.chain, now) {
+            self.keep(authority, Some(due))
+        } else {
+            RenewalAction::Delete
+        }
+    }
+
+    fn keep(&self, authority: &Authority, until: Option<OffsetDateTime>) -> RenewalAction {
+        if self.roots.same_as(authority.roots()) {
+            RenewalAction::Keep { until }
+        } else {
+            RenewalAction::UpdateRoots
+        }
     }
 }
 
 /// Whether the current signing key signed `leaf`; a renewed signing certificate keeps its key.
-pub fn is_signed_with(leaf: &Certificate, authority: &Authority) -> bool {
+fn is_signed_with(leaf: &Certificate, authority: &Authority, now: OffsetDateTime) -> bool {
     let signer = authority.signer();
-    leaf.issuer == signer.subject
-        && match (&leaf.authority_key_id, &signer.subject_key_id) {
-            (Some(of_leaf), Some(of_signer)) => of_leaf == of_signer,
-            // Different keys may have the same name, so without key identifiers the signature decides.
-            _ => leaf.is_signed_by(signer),
-        }
+    let has_ids = leaf.authority_key_id.is_some() && signer.subject_key_id.is_some();
+    // Different keys may have the same name, so without key identifiers the signature decides.
+    let verifies =
+        || verify(leaf.der(), &[], &RootBundle::new([signer.clone()]), Purpose::Server, now).is_ok();
+    leaf.is_issued_by(signer) && (has_ids || verifies())
 }
 
 /// Start of the grace period: `max(ratio × lifetime, minimum)` before expiry, and up to `jitter × lifetime` earlier.
@@ -166,7 +203,7 @@ mod tests {
         let is_of = |ca: &TestCa| {
             let (signer, key) = (ca.signer().clone(), ca.key());
             let made = Authority::new(signer, key, Vec::new(), ca.root_bundle(), Vec::new(), NOW);
-            is_signed_with(&leaf, &made.unwrap())
+            is_signed_with(&leaf, &made.unwrap(), NOW)
         };
         assert!(is_of(&ca) && !is_of(&other));
     }

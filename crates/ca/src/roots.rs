@@ -15,7 +15,7 @@ use time::OffsetDateTime;
 pub use self::material::{RolloverState, RootMaterial};
 use super::authority::{Authority, BACKDATE, CaMaterialError};
 use super::bundle::RootBundle;
-use super::certificate::Certificate;
+use super::certificate::{Certificate, Fingerprint};
 use super::key::{KeyAlgorithm, KeyError, PrivateKey};
 use super::plugged_in::{self, GENERATED_MARKER};
 use super::profile::{self, ProfileError, RootProfile};
@@ -41,6 +41,8 @@ pub struct RootOptions {
     /// of the key has to wait for.
     pub max_workload_ttl: Option<Duration>,
     pub next: NextRoot,
+    /// A published root that the operator gives up, together with those beside it.
+    pub replaced_root: Option<Fingerprint>,
 }
 
 /// How the root of a new key differs from the current one; `None` inherits.
@@ -62,6 +64,7 @@ impl Default for RootOptions {
             extra_roots: RootBundle::default(),
             max_workload_ttl: None,
             next: NextRoot::default(),
+            replaced_root: None,
         }
     }
 }
@@ -76,15 +79,15 @@ impl RootOptions {
 pub enum RootError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("Secret {secret}: {reason}; the Secret was not changed, repair or delete it")]
+    #[error("Secret {secret}: {reason}; the Secret was not changed, repair or restore it")]
     Refused { secret: ObjectName, reason: CaMaterialError },
     #[error("Secret {0} does not exist: there is no root certificate yet")]
     Missing(ObjectName),
     #[error(
-        "Secret {secret} was deleted and cannot be written back ({reason}); restore it before the CA restarts, or the CA creates a new root that no workload trusts"
+        "Secret {secret} was deleted and cannot be written back ({reason}); restore it before the CA restarts, or the key is lost"
     )]
     Deleted { secret: ObjectName, reason: StoreError },
-    #[error("Secret {0} now contains a plugged-in CA; restart the CA to use it")]
+    #[error("Secret {0} now contains a plugged-in CA")]
     PluggedIn(ObjectName),
     #[error("cannot create a root certificate: {0}")]
     Generation(#[from] ProfileError),
@@ -202,6 +205,19 @@ pub async fn rotate<S: CaStore>(
     renew(store, options, read(store, options).await?, now).await
 }
 
+/// Adds and removes roots that workloads trust besides those of the signing key.
+pub async fn change_trusted<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    (added, removed): (&RootBundle, &RootBundle),
+    now: OffsetDateTime,
+) -> Result<SelfSignedRoot, RootError> {
+    let mut material = read(store, options).await?;
+    material.set_roots(RootBundle::new(material.roots.without(removed).iter().chain(added.iter()).cloned()));
+    store.write_secret(&material.secret).await?;
+    read(store, options).await?.into_self_signed(options, now)
+}
+
 pub fn is_due(root: &Certificate, grace_percent: u32, now: OffsetDateTime) -> bool {
     now >= due_at(root, grace_percent)
 }
@@ -214,7 +230,7 @@ pub fn due_at(root: &Certificate, grace_percent: u32) -> OffsetDateTime {
     root.not_after - time::Duration::saturating_seconds_f64(grace)
 }
 
-async fn read<S: CaStore>(store: &S, options: &RootOptions) -> Result<RootMaterial, RootError> {
+pub(crate) async fn read<S: CaStore>(store: &S, options: &RootOptions) -> Result<RootMaterial, RootError> {
     let name = options.secret_name();
     let secret = store.secret(&name).await?.ok_or_else(|| RootError::Missing(name.clone()))?;
     if options.secret == plugged_in::SECRET_NAME && !secret.data.contains_key(GENERATED_MARKER) {

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::authority::{Authority, IssueError};
 use super::csr::PublicKey;
 use super::key::{KeyError, PrivateKey};
-use super::profile::SubjectName;
+use super::profile::{SubjectName, Usage};
 
 const LIFE: Duration = Duration::from_secs(24 * 3600);
 
@@ -123,7 +123,7 @@ fn issue(
     now: OffsetDateTime,
 ) -> Result<(ServiceTls, OffsetDateTime), ServerCertificateError> {
     let key = PrivateKey::generate(authority.key_algorithm())?;
-    let issued = authority.issue_server(&PublicKey::from_own_key(&key), names, LIFE, now)?;
+    let issued = authority.issue_own(&PublicKey::from_own_key(&key), names, Usage::Server, LIFE, now)?;
     let renew_at = now + (issued.not_after - now) / 2;
     let chain = authority.chain_der(issued.leaf);
     let key = key.to_der().ok_or(KeyError::Malformed)?;

@@ -71,6 +71,14 @@ pub trait CaStore: Send + Sync {
     /// In all namespaces.
     fn config_maps(&self, name: &str) -> impl Future<Output = Result<Vec<RawConfigMap>, StoreError>> + Send;
 
+    /// `None` if it does not exist, or is outside the namespaces of the CA.
+    fn config_map(
+        &self,
+        name: &ObjectName,
+    ) -> impl Future<Output = Result<Option<RawConfigMap>, StoreError>> + Send {
+        async { Ok(self.config_maps(&name.name).await?.into_iter().find(|map| map.name == *name)) }
+    }
+
     /// Creates the ConfigMap (`version` is `None`) or replaces exactly that version.
     fn write_config_map(&self, map: &RawConfigMap) -> impl Future<Output = Result<(), StoreError>> + Send;
 

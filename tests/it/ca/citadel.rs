@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use portcullis::ca::certificate::Certificate;
-use portcullis::ca::renewal::usable_leaf;
+use portcullis::ca::renewal::StoredChain;
 use portcullis::testing::client::Client;
 use portcullis::testing::process::Process;
 use portcullis::testing::{eventually, ports};
@@ -66,14 +66,14 @@ impl Citadel {
 }
 
 impl State {
-    fn with_web() -> Self {
+    pub(super) fn with_web() -> Self {
         let state = Self::new();
         fs::create_dir(state.path("manifests")).unwrap();
         state.add_account("shop", "web");
         state
     }
 
-    fn add_account(&self, namespace: &str, name: &str) {
+    pub(super) fn add_account(&self, namespace: &str, name: &str) {
         let account = format!("kind: ServiceAccount\nmetadata: {{name: {name}, namespace: {namespace}}}\n");
         fs::write(self.path(&format!("manifests/{name}.yaml")), account).unwrap();
     }
@@ -82,7 +82,7 @@ impl State {
         fs::read_to_string(self.path("log")).unwrap()
     }
 
-    fn secret_path(&self, name: &str) -> std::path::PathBuf {
+    pub(super) fn secret_path(&self, name: &str) -> std::path::PathBuf {
         self.path(&format!("state/secrets/{name}.json"))
     }
 
@@ -97,7 +97,7 @@ impl State {
     }
 
     fn leaf(&self, name: &str) -> Certificate {
-        usable_leaf(&self.data(name, "cert-chain.pem"), &self.data(name, "key.pem")).unwrap()
+        StoredChain::read(&self.data(name, "cert-chain.pem"), &self.data(name, "key.pem"), b"").unwrap().leaf
     }
 
     fn root(&self) -> Certificate {
@@ -165,7 +165,7 @@ fn variables_control_the_renewal_of_the_root() {
     let early = ("CITADEL_SELF_SIGNED_ROOT_CERT_GRACE_PERIOD_PERCENTILE", "98");
     let disabled = ("CITADEL_SELF_SIGNED_ROOT_CERT_CHECK_INTERVAL", "-1h");
     let citadel = Citadel::start(&state, "--self-signed-ca", &[early, disabled]);
-    assert!(state.leaf(WEB).is_signed_by(&first));
+    assert!(state.leaf(WEB).is_issued_by(&first));
     assert_eq!(state.root(), first);
     drop(citadel);
     let _citadel = Citadel::start(&state, "--self-signed-ca", &[early]);
@@ -195,7 +195,7 @@ fn a_plugged_in_ca_can_have_any_file_names() {
         "--signing-cert=a.crt --signing-key=a.key --root-cert=a.crt --cert-chain=a.crt",
         &[],
     );
-    assert!(state.leaf(WEB).is_signed_by(&other.root()));
+    assert!(state.leaf(WEB).is_issued_by(&other.root()));
     assert!(!state.secret_path(ROOT).exists());
 }
 
@@ -230,7 +230,7 @@ fn the_order_of_roots_is_plugged_in_then_self_signed_then_generated() {
     let state = State::with_web();
     let generated = state.add_cacerts(true);
     let service = Service::start(&state, &["--manifests=manifests"]);
-    assert!(state.leaf(WEB).is_signed_by(&generated));
+    assert!(state.leaf(WEB).is_issued_by(&generated));
     drop(service);
     for command in ["init", "rotate"] {
         assert_eq!(state.json(&[command])["secret"], "istio-system/cacerts");
@@ -242,9 +242,16 @@ fn the_order_of_roots_is_plugged_in_then_self_signed_then_generated() {
     state.add_cacerts(true);
     assert_eq!(state.json(&["show"])["signing"]["serial"], state.root().serial);
     let plugged = state.add_cacerts(false);
+    assert_eq!(
+        state.json(&["show"])["signing"]["serial"],
+        state.root().serial,
+        "no workload trusts the other"
+    );
+    fs::write(state.path("company.pem"), plugged.to_pem()).unwrap();
+    state.json(&["trust", "company.pem"]);
     assert_eq!(state.json(&["show"])["signing"]["serial"], plugged.serial);
     let _citadel = Citadel::start(&state, "--self-signed-ca", &[]);
-    assert!(state.leaf(WEB).is_signed_by(&state.root()), "the flag keeps the root of Citadel");
+    assert!(state.leaf(WEB).is_issued_by(&state.root()), "the flag keeps the root of Citadel");
 }
 
 #[test]

@@ -46,6 +46,8 @@ tests:
   - { series: citadel_secret_controller_secret_failed_count, values: 0x5 1x420 }
   - { series: portcullis_ca_pod_certificate_longest_wait_seconds, values: 20x420 }
   - { series: portcullis_ca_pod_certificate_problem, values: 1x3 0x420 }
+  - { series: portcullis_ca_waiting, values: 1 0x420 }
+  - { series: portcullis_ca_trust_problem, values: 1x5 0x420 }
   promql_expr_test:
   - { expr: 'count_over_time(ALERTS{alertstate="firing"}[8h])', eval_time: 7h, exp_samples: [] }
 
@@ -207,6 +209,8 @@ tests:
   - { series: 'citadel_secret_controller_secret_failed_count{instance="i"}', values: 0+1x60 }
   - { series: 'portcullis_ca_pod_certificate_longest_wait_seconds', values: 90x60 }
   - { series: 'portcullis_ca_pod_certificate_problem', values: 1x60 }
+  - { series: 'portcullis_ca_waiting', values: 1x60 }
+  - { series: 'portcullis_ca_trust_problem', values: 1x60 }
   alert_rule_test:
   - alertname: PortcullisCaRootExpires
     eval_time: 1h
@@ -223,6 +227,16 @@ tests:
     exp_alerts:
     - exp_labels: { severity: critical }
       exp_annotations: { summary: "No replica of the CA writes Secrets and ConfigMaps" }
+  - alertname: PortcullisCaWaiting
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical }
+      exp_annotations: { summary: "A replica of the CA has no signing certificate for the published roots" }
+  - alertname: PortcullisCaTrustProblem
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning }
+      exp_annotations: { summary: "The CA refuses a signing certificate, or its roots or revocation lists need attention" }
   - alertname: PortcullisCaSecretsFail
     eval_time: 1h
     exp_alerts:

@@ -60,6 +60,9 @@ ca-host-identities: {{ include "portcullis.caHostIdentities" . }}
 ca-storage-namespace: {{ quote .Values.ca.namespace }}
 ca-trust-domain: {{ quote .Values.mesh.trustDomain }}
 ca-enable-namespaces-by-default: {{ .Values.ca.enableNamespacesByDefault }}
+{{- with .Values.ca.replaceRoot }}
+ca-replace-root: {{ quote . }}
+{{- end }}
 ca-custom-dns-names: {{ join "," .Values.ca.customDnsNames | quote }}
 ca-trusted-node-accounts: {{ join "," .Values.ca.trustedNodeAccounts | quote }}
 ca-pod-certificate-signer: {{ include "portcullis.caSignerName" . | quote }}

@@ -52,6 +52,9 @@ spec:
         - --storage-namespace={{ .Values.ca.namespace }}
         - --trust-domain={{ .Values.mesh.trustDomain }}
         - --enable-namespaces-by-default={{ .Values.ca.enableNamespacesByDefault }}
+        {{- with .Values.ca.replaceRoot }}
+        - {{ printf "--replace-root=%s" . | quote }}
+        {{- end }}
         {{- with .Values.ca.customDnsNames }}
         - --custom-dns-names={{ join "," . }}
         {{- end }}
@@ -81,7 +84,7 @@ spec:
         {{- end }}
         - { name: admin, containerPort: 15014 }
         readinessProbe:
-          httpGet: { path: /healthz, port: admin }
+          httpGet: { path: /readyz, port: admin }
           periodSeconds: 5
         securityContext:
           allowPrivilegeEscalation: false

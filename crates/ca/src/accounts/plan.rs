@@ -10,7 +10,7 @@ use crate::authority::Authority;
 use crate::bundle::RootBundle;
 use crate::certificate::Certificate;
 use crate::ownership::ENVIRONMENT_LABEL;
-use crate::renewal::{self, IssueReason, RenewalAction};
+use crate::renewal::{IssueReason, RenewalAction, StoredChain};
 use crate::store::{Account, Namespace, RawSecret};
 
 /// Whether the CA creates Secrets for the accounts of a namespace.
@@ -51,15 +51,31 @@ pub fn plan(
         (_, None) => return RenewalAction::Keep { until: None },
         (Some(account), Some(secret)) => (account, secret),
     };
-    let wanted = change(name, account, existing, authority, options, now);
-    match wanted {
-        RenewalAction::Keep { .. } => wanted,
+    let stored =
+        StoredChain::read(existing.bytes(CERT_CHAIN), existing.bytes(KEY), existing.bytes(ROOT_CERT));
+    let is_replaced =
+        |owner: &Account| !owner.uid.is_empty() && !account.uid.is_empty() && owner.uid != account.uid;
+    let usable = match stored {
+        None => Err(IssueReason::Unusable),
+        Some(_) if existing.owner.as_ref().is_some_and(is_replaced) => Err(IssueReason::AccountReplaced),
+        Some(stored) => Ok(stored),
+    };
+    let wanted = match usable {
         _ if !managed && belongs_to_another_ca(namespace, existing, authority, options) => {
             RenewalAction::Keep { until: None }
         }
-        // A namespace that opted out keeps its Secrets until they would be renewed.
-        _ if !managed => RenewalAction::Delete,
-        _ if terminating => RenewalAction::Keep { until: None },
+        Ok(stored) if !managed => stored.plan_last(name, authority, &options.grace, now),
+        Err(_) if !managed => RenewalAction::Delete,
+        Ok(stored) if has_names(&stored.leaf, name, existing, options) => {
+            stored.plan(name, authority, &options.grace, now)
+        }
+        Ok(_) => RenewalAction::Issue(IssueReason::NamesChanged),
+        Err(reason) => RenewalAction::Issue(reason),
+    };
+    match wanted {
+        RenewalAction::Issue(_) | RenewalAction::UpdateRoots if terminating => {
+            RenewalAction::Keep { until: None }
+        }
         _ => wanted,
     }
 }
@@ -74,7 +90,7 @@ fn belongs_to_another_ca(
     let environment = namespace.and_then(|namespace| namespace.metadata.labels.get(ENVIRONMENT_LABEL));
     let roots = RootBundle::from_pem_lossy(secret.bytes(ROOT_CERT));
     environment.is_some_and(|environment| *environment != options.storage_namespace)
-        || !roots.iter().any(|root| authority.roots().contains(root))
+        || !roots.iter().any(|root| authority.roots().has_key_of(root))
 }
 
 /// The DNS names that the next certificate in `secret` keeps. Users can write Secrets, so the certificate must verify
@@ -91,27 +107,6 @@ pub(super) fn inherited_names(
         Ok(leaf) if matches!(leaf.uris.as_slice(), [uri] if uri.ends_with(&path)) => leaf.dns_names,
         _ => Vec::new(),
     }
-}
-
-fn change(
-    name: &ObjectName,
-    account: &Account,
-    existing: &RawSecret,
-    authority: &Authority,
-    options: &AccountOptions,
-    now: OffsetDateTime,
-) -> RenewalAction {
-    let leaf = renewal::usable_leaf(existing.bytes(CERT_CHAIN), existing.bytes(KEY));
-    let Some(leaf) = leaf else { return RenewalAction::Issue(IssueReason::Unusable) };
-    let replaced =
-        |owner: &Account| !owner.uid.is_empty() && !account.uid.is_empty() && owner.uid != account.uid;
-    if existing.owner.as_ref().is_some_and(replaced) {
-        return RenewalAction::Issue(IssueReason::AccountReplaced);
-    }
-    if !has_names(&leaf, name, existing, options) {
-        return RenewalAction::Issue(IssueReason::NamesChanged);
-    }
-    renewal::plan_current(&leaf, existing.bytes(ROOT_CERT), name, authority, &options.grace, now)
 }
 
 fn has_names(leaf: &Certificate, name: &ObjectName, secret: &RawSecret, options: &AccountOptions) -> bool {

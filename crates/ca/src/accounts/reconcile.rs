@@ -185,9 +185,21 @@ fn issue(
     let names = WorkloadNames::new(id, options.dns_names.of(&name.namespace, &name.name).to_vec())?;
     let previous = existing.filter(|_| !options.prune_dns_names);
     let inherited = previous.map(|secret| inherited_names(name, secret, authority, now));
-    let names = names.inherit(inherited.unwrap_or_default()).with_dual_use(options.dual_use);
+    authority.can_issue(now)?;
     let key = PrivateKey::generate(options.key)?;
-    let issued = authority.issue(&PublicKey::from_own_key(&key), &names, options.lifetime, now)?;
+    let sign = |names: WorkloadNames| {
+        authority.issue(
+            &PublicKey::from_own_key(&key),
+            &names.with_dual_use(options.dual_use),
+            options.lifetime,
+            now,
+        )
+    };
+    let issued = match sign(names.clone().inherit(inherited.unwrap_or_default())) {
+        // A new signer can have constraints that the previous one had not.
+        Err(error) if error.is_about_names() => sign(names)?,
+        other => other?,
+    };
     let mut secret = existing.cloned().unwrap_or_else(|| RawSecret::new(secret_name(name), SECRET_TYPE));
     secret.annotations.insert(ACCOUNT_ANNOTATION.to_owned(), name.name.to_string());
     secret.data.insert(CERT_CHAIN.to_owned(), authority.chain_pem(&issued.leaf).into());

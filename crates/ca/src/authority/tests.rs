@@ -1,5 +1,7 @@
 use rcgen::{ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
 
+use portcullis_tls::spiffe::SpiffeId;
+
 use super::*;
 use crate::fixtures::{self, HOUR, NOW, TestCa, ca_params, hours, issue, openssl_text, openssl_verify, web};
 
@@ -25,7 +27,7 @@ async fn ca_08_the_leaf_profile() {
         "Signature Algorithm: ecdsa-with-SHA256",
         "Issuer: O = cluster.local Validity",
         "Subject: Subject Public Key Info",
-        "X509v3 Key Usage: critical Digital Signature, Key Encipherment",
+        "X509v3 Key Usage: critical Digital Signature X509v3",
         "X509v3 Extended Key Usage: TLS Web Server Authentication, TLS Web Client Authentication",
         "X509v3 Basic Constraints: critical CA:FALSE",
         "X509v3 Subject Alternative Name: critical URI:spiffe://cluster.local/ns/shop/sa/web, DNS:web.shop.svc",
@@ -214,6 +216,7 @@ fn the_signature_algorithm_depends_on_the_ca_key_only() {
     for (ca_key, word) in [
         (&rcgen::PKCS_ECDSA_P256_SHA256, "ecdsa-with-SHA256"),
         (&rcgen::PKCS_ECDSA_P384_SHA384, "ecdsa-with-SHA384"),
+        (&rcgen::PKCS_ECDSA_P521_SHA512, "ecdsa-with-SHA512"),
         (&rcgen::PKCS_RSA_SHA256, "sha256WithRSAEncryption"),
         (&rcgen::PKCS_ED25519, "ED25519"),
     ] {
@@ -233,7 +236,9 @@ fn the_signature_algorithm_depends_on_the_ca_key_only() {
             let issued = authority.issue(&public, &web(), HOUR, NOW).unwrap();
             assert_eq!(leaf(&issued).public_key_info, rcgen::PublicKeyData::subject_public_key_info(&own));
             let pem = authority.chain_pem(&issued.leaf);
-            assert!(openssl_text(&pem).contains(word));
+            let text = openssl_text(&pem);
+            assert!(text.contains(word));
+            assert_eq!(text.contains("Key Encipherment"), request_key == &rcgen::PKCS_RSA_SHA256);
             assert_eq!(openssl_verify(&pem, &authority.roots().to_pem(), NOW), Ok(()));
         }
     }

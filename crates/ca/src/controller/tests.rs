@@ -264,21 +264,6 @@ async fn a_read_only_replica_waits_for_the_root() {
 }
 
 #[tokio::test]
-async fn a_plugged_in_ca_that_appears_later_is_reported() {
-    let store = Shared::default();
-    let mut controller = start(&store).await;
-    let mut cacerts = store.0.contents().secrets[&options().root.secret_name()].clone();
-    let name = ObjectName::new("istio-system", "cacerts");
-    cacerts.name = name.clone();
-    store.0.contents().secrets.insert(name.clone(), cacerts);
-    controller.reconcile(NOW).await;
-    assert!(controller.root_error().unwrap().contains("cacerts now contains a plugged-in CA; restart"));
-    store.0.contents().secrets.remove(&name);
-    controller.reconcile(NOW).await;
-    assert_eq!(controller.root_error(), None);
-}
-
-#[tokio::test]
 async fn an_immutable_config_map_is_reported_with_the_remedy() {
     let store = Shared::default();
     let mut controller = start(&store).await;

@@ -4,6 +4,7 @@ use rustls_pki_types::{ServerName, UnixTime};
 use super::*;
 use crate::certificate::Certificate;
 use crate::fixtures::{HOUR, NOW, TestCa, ca_params, hours, issue, revocation_list, self_signed, web};
+use crate::identity::WorkloadNames;
 use crate::key::KeyAlgorithm;
 use crate::roots::{RootOptions, rotate};
 use crate::store::memory::MemoryStore;
@@ -123,4 +124,23 @@ async fn only_the_expected_workload_identity_is_accepted() {
     };
     assert!(is_believed("shop", "web"));
     assert!(!is_believed("shop", "db") && !is_believed("other", "web"));
+}
+
+#[tokio::test]
+async fn without_a_signer_the_secret_of_the_account_stands_in() {
+    let store = crate::store::memory::MemoryStore::default();
+    store.contents().accounts = vec![crate::fixtures::account("shop", "web")];
+    let authority = crate::fixtures::self_signed(&store).await.authority;
+    let role = crate::distribution::Role::Service(None);
+    crate::distribution::distribute(&store, &authority, "istio-system", &Default::default(), role)
+        .await
+        .unwrap();
+    accounts::reconcile_all(&store, &authority, &Default::default(), &Default::default(), NOW).await.unwrap();
+    for (trust_domain, is_own) in [("other.example", false), ("cluster.local", true)] {
+        let identity = OwnIdentity::default();
+        let own =
+            OwnCertificate::new(SpiffeId::new(trust_domain, "shop", "web").unwrap(), HOUR, identity.clone());
+        own.borrow(&store, "istio-system", NOW).await;
+        assert_eq!(believes(&identity, &authority, &crate::fixtures::web()), is_own);
+    }
 }

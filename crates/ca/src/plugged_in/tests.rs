@@ -117,13 +117,13 @@ async fn a_new_intermediate_in_a_mounted_secret_is_loaded() {
         symlink(Path::new("..data").join(name), path.join(name)).unwrap();
     }
     let (mut plugged, authority) = PluggedInCa::load(path, NOW).unwrap().unwrap();
-    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none());
+    assert!(plugged.reload(&store, |_| Ok(()), NOW).await.unwrap().is_none());
 
     let second = root.below(ca_params("second signer"));
     write(&path.join("..2"), &second);
     symlink("..2", path.join("..next")).unwrap();
     fs::rename(path.join("..next"), path.join("..data")).unwrap();
-    let next = plugged.reload(&store, &authority, NOW).await.unwrap().unwrap();
+    let next = plugged.reload(&store, |_| Ok(()), NOW).await.unwrap().unwrap();
     assert_eq!(next.signer(), second.signer());
     assert!(next.roots().same_as(authority.roots()));
 }
@@ -134,38 +134,27 @@ async fn a_partial_update_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let first = two_levels();
     write(folder.path(), &first);
-    let (mut plugged, authority) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
+    let (mut plugged, _) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
     // A certificate without its key.
     fs::write(folder.path().join("ca-cert.pem"), two_levels().signer().to_pem()).unwrap();
-    assert!(matches!(plugged.reload(&store, &authority, NOW).await, Err(PluggedInCaError::Material { .. })));
-    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none(), "reported once per change");
+    assert!(matches!(plugged.reload(&store, |_| Ok(()), NOW).await, Err(PluggedInCaError::Material { .. })));
     fs::remove_file(folder.path().join("ca-key.pem")).unwrap();
     assert!(matches!(
-        plugged.reload(&store, &authority, NOW).await,
+        plugged.reload(&store, |_| Ok(()), NOW).await,
         Err(PluggedInCaError::Incomplete { .. })
     ));
     write(folder.path(), &first);
-    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none(), "equal to the files in use");
+    assert!(plugged.reload(&store, |_| Ok(()), NOW).await.unwrap().is_none(), "equal to the files in use");
 }
 
-#[tokio::test]
-async fn unrelated_roots_are_rejected_and_their_order_is_ignored() {
-    let store = MemoryStore::default();
+#[test]
+fn files_without_an_effect_are_named() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, other) = (two_levels(), two_levels());
-    write(folder.path(), &first);
-    let roots =
-        |one: &TestCa, two: &TestCa| format!("{}{}", one.root_bundle().to_pem(), two.root_bundle().to_pem());
-    fs::write(folder.path().join("root-cert.pem"), roots(&first, &other)).unwrap();
-    let (mut plugged, authority) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
-    fs::write(folder.path().join("root-cert.pem"), format!("# reordered\n{}", roots(&other, &first)))
-        .unwrap();
-    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none());
     write(folder.path(), &two_levels());
-    assert!(matches!(
-        plugged.reload(&store, &authority, NOW).await,
-        Err(PluggedInCaError::UnrelatedRoots(_))
-    ));
+    for name in ["ca.crl", "crl.pem", "ca.crt", ".hidden"] {
+        fs::write(folder.path().join(name), "").unwrap();
+    }
+    assert_eq!(PluggedInCa::load(folder.path(), NOW).unwrap().unwrap().0.ignored(), ["ca.crt", "crl.pem"]);
 }
 
 #[tokio::test]
@@ -203,12 +192,28 @@ async fn all_crls_are_distributed_and_must_be_valid() {
     let forged = encode(&revocation_list(&TestCa::root(may_revoke("root")), "07"));
     let garbage = encode(&[1, 2, 3]);
     let cut = format!("{of_root}-----BEGIN X509 CRL-----\nAAAA\n");
-    for bad in [garbage, forged, cut, String::new()] {
-        let error = load(&bad).unwrap_err();
-        let material =
-            matches!(&error, PluggedInCaError::Material { reason: CaMaterialError::RevocationList(_), .. });
-        assert!(material, "{error}");
+    assert!(load("\n").unwrap().revocations().is_empty());
+    for bad in [garbage, forged, cut, "text".into()] {
+        let authority = load(&bad).unwrap();
+        assert!(authority.revocations().is_empty(), "{bad}");
+        assert!(matches!(authority.concerns(NOW)[..], [Concern::ListUnusable(_)]), "{bad}");
     }
+}
+
+#[test]
+fn an_earlier_root_in_the_chain_is_ignored_and_a_missing_one_is_reported() {
+    let mut brief = ca_params("root");
+    brief.not_after = NOW + hours(1);
+    let old = TestCa::root(brief);
+    let (renewed, ca) =
+        (TestCa::with_key(None, ca_params("root"), old.key.clone()), old.below(ca_params("signer")));
+    let load = |chain, roots, now| {
+        Authority::new(ca.signer().clone(), ca.key(), chain, roots, Vec::new(), now).unwrap()
+    };
+    let authority = load(ca.certificates.clone(), renewed.root_bundle(), NOW + hours(2));
+    assert_eq!((authority.chain(), authority.concerns(NOW)), (&ca.chain()[..], Vec::new()));
+    let partial = load(Vec::new(), RootBundle::new(ca.chain()), NOW);
+    assert_eq!(partial.concerns(NOW), [Concern::NoRoot("CN=signer".into())]);
 }
 
 #[test]
@@ -232,8 +237,7 @@ fn a_ca_with_name_constraints_is_accepted() {
         let verify = |domain: &str| {
             let names = WorkloadNames::of(SpiffeId::new(domain, "shop", "web").unwrap());
             let key = PublicKey::from_own_key(&PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap());
-            let leaf = authority.issue(&key, &names, HOUR, NOW).unwrap().leaf;
-            authority.verify_client(&authority.chain_der(leaf), NOW).map(drop)
+            authority.issue(&key, &names, HOUR, NOW).map(drop)
         };
         assert_eq!(verify("cluster.local"), Ok(()));
         assert!(verify("other.example").unwrap_err().to_string().contains("do not permit"));
@@ -246,17 +250,14 @@ async fn a_ca_that_is_not_valid_yet_is_loaded_once_it_is() {
     let folder = tempfile::tempdir().unwrap();
     let root = TestCa::root(ca_params("root"));
     write(folder.path(), &root.below(ca_params("first signer")));
-    let (mut plugged, authority) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
+    let (mut plugged, _) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
     let mut params = ca_params("second signer");
     params.not_before = NOW + hours(1);
     let second = root.below(params);
     write(folder.path(), &second);
-    assert!(plugged.reload(&store, &authority, NOW).await.is_err());
-    assert!(plugged.has_rejected_update());
-    assert!(plugged.reload(&store, &authority, NOW).await.unwrap().is_none(), "reported once");
-    let next = plugged.reload(&store, &authority, NOW + hours(2)).await.unwrap().unwrap();
+    assert!(plugged.reload(&store, |_| Ok(()), NOW).await.is_err());
+    let next = plugged.reload(&store, |_| Ok(()), NOW + hours(2)).await.unwrap().unwrap();
     assert_eq!(next.signer(), second.signer());
-    assert!(!plugged.has_rejected_update());
 }
 
 #[test]

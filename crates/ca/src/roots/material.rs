@@ -8,9 +8,10 @@ use time::format_description::well_known::Rfc3339;
 
 use super::{RootError, RootOptions, SelfSignedRoot};
 use crate::authority::{Authority, CaMaterialError};
-use crate::bundle::RootBundle;
+use crate::bundle::{Edition, RootBundle};
 use crate::certificate::Certificate;
 use crate::key::PrivateKey;
+use crate::plugged_in::GENERATED_MARKER;
 use crate::store::RawSecret;
 
 pub const CA_CERT: &str = "ca-cert.pem";
@@ -81,8 +82,19 @@ impl RootMaterial {
         }
         let roots = roots.without_expired(now);
         let authority = Authority::new(self.certificate.clone(), key, Vec::new(), roots, Vec::new(), now)
-            .map_err(refused)?;
+            .map_err(refused)?
+            .of_edition(self.edition());
         Ok(SelfSignedRoot { authority: Arc::new(authority), rollover: self.rollover.clone(), material: self })
+    }
+
+    pub(crate) fn edition(&self) -> Edition {
+        Edition::of(&self.certificate, &self.roots)
+    }
+
+    /// The keys of the Secret that have no effect.
+    pub fn ignored(&self) -> Vec<&str> {
+        let known = [CA_CERT, CA_KEY, CERT_CHAIN, KEY, ROOT_CERT, NEXT_CERT, NEXT_KEY, GENERATED_MARKER];
+        self.secret.data.keys().map(String::as_str).filter(|key| !known.contains(key)).collect()
     }
 
     /// `key` is `None` if the key stays the same. Expired roots leave the bundle.
@@ -113,7 +125,7 @@ impl RootMaterial {
         true
     }
 
-    pub(super) fn set_roots(&mut self, roots: RootBundle) {
+    pub(crate) fn set_roots(&mut self, roots: RootBundle) {
         self.set(ROOT_CERT, roots.to_pem());
         self.roots = roots;
     }

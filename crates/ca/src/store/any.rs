@@ -17,7 +17,7 @@ impl AnyStore {
     /// Enables change notifications. Must be called within a Tokio runtime.
     pub fn follow(self, needs: &WatchOptions) -> Self {
         match self {
-            Self::Directory(store) => Self::Directory(store.follow()),
+            Self::Directory(store) => Self::Directory(store.follow(&needs.storage_namespace)),
             Self::Kubernetes(store) => Self::Kubernetes(KubernetesStore::follow(store.api().clone(), needs)),
         }
     }
@@ -59,6 +59,10 @@ impl CaStore for AnyStore {
 
     async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
         ask!(self, config_maps(name))
+    }
+
+    async fn config_map(&self, name: &ObjectName) -> Result<Option<RawConfigMap>, StoreError> {
+        ask!(self, config_map(name))
     }
 
     async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {

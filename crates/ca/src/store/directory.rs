@@ -26,6 +26,7 @@ use aws_lc_rs::digest::{Context, SHA256, digest};
 use data_encoding::HEXLOWER;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::{state_files, text};
+use portcullis_store::manifest::files::is_hidden;
 use zeroize::Zeroizing;
 
 use self::manifests::Manifests;
@@ -46,6 +47,8 @@ const MAX_TEMPORARY_FILE_AGE: Duration = Duration::from_secs(3600);
 pub struct DirectoryStore {
     state: PathBuf,
     manifests: Arc<Manifests>,
+    /// Of a running CA.
+    storage_namespace: Option<String>,
     watches: Option<Arc<Watches>>,
 }
 
@@ -53,11 +56,18 @@ impl DirectoryStore {
     /// The CA writes to `state` and reads manifests from the directories in `manifests`. Does not access the files
     /// yet.
     pub fn new(state: impl Into<PathBuf>, manifests: Vec<PathBuf>) -> Self {
-        Self { state: state.into(), manifests: Arc::new(Manifests::new(manifests)), watches: None }
+        let state = state.into();
+        Self {
+            manifests: Arc::new(Manifests::new(manifests, &state)),
+            state,
+            storage_namespace: None,
+            watches: None,
+        }
     }
 
     /// Watches the directories for changes. If that fails, every call of `change_token` checks all files.
-    pub fn follow(mut self) -> Self {
+    pub fn follow(mut self, storage_namespace: &str) -> Self {
+        self.storage_namespace = Some(storage_namespace.to_owned());
         let own = self.create_state_directories();
         match Watches::new(&own, self.manifests.folders()) {
             Ok(watches) => self.watches = Some(Arc::new(watches)),
@@ -197,12 +207,7 @@ impl DirectoryStore {
                     .for_each(|path| stamp(path, &mut hash));
             }
         }
-        for folder in self.manifests.folders() {
-            list(folder)?
-                .iter()
-                .filter(|path| manifests::is_manifest(path))
-                .for_each(|path| stamp(path, &mut hash));
-        }
+        self.manifests.list().manifests().for_each(|path| stamp(path, &mut hash));
         Ok(ChangeToken(HEXLOWER.encode(hash.finish().as_ref())))
     }
 }
@@ -275,20 +280,25 @@ impl CaStore for DirectoryStore {
         Ok(all)
     }
 
+    async fn config_map(&self, name: &ObjectName) -> Result<Option<RawConfigMap>, StoreError> {
+        let bytes = read(&self.path(Kind::ConfigMap, name)?)?;
+        Ok(bytes.and_then(|bytes| parse_config_map(&bytes, name.clone()).ok()))
+    }
+
     async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
         let content = documents::encode_config_map(map);
         self.write_blocking(Kind::ConfigMap, &map.name, map.version.as_ref(), content).await
     }
 
     async fn accounts(&self) -> Result<Accounts, StoreError> {
-        let (documents, unread) = self.manifests.read()?;
+        let (documents, unread) = self.manifests.read();
         let complete = unread.is_none();
         Ok(Accounts { list: documents.accounts.into_iter().collect(), complete })
     }
 
     /// An error if any manifest is invalid, because its Ingress may have claimed a host first.
     async fn ingresses(&self) -> Result<Vec<IngressHosts>, StoreError> {
-        let (mut documents, unread) = self.manifests.read()?;
+        let (mut documents, unread) = self.manifests.read();
         if let Some(error) = unread {
             return Err(error);
         }
@@ -305,13 +315,13 @@ impl CaStore for DirectoryStore {
     }
 
     async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
-        let (documents, _) = self.manifests.read()?;
+        let (documents, _) = self.manifests.read();
         let mut all: BTreeMap<String, Namespace> = BTreeMap::new();
-        // Without a manifest, a namespace exists if it contains a Secret or a ServiceAccount.
+        // Without a manifest, a namespace exists if it contains a Secret, a ServiceAccount or the CA.
         let folders = list(&self.state.join(Kind::Secret.folder()))?;
         let of_secrets = folders.iter().filter_map(|folder| Some(folder.file_name()?.to_str()?.to_owned()));
         let of_accounts = documents.accounts.iter().map(|account| account.name.namespace.to_string());
-        for name in of_secrets.chain(of_accounts) {
+        for name in of_secrets.chain(of_accounts).chain(self.storage_namespace.clone()) {
             all.insert(name.clone(), Namespace::named(&name));
         }
         all.extend(
@@ -365,8 +375,7 @@ fn is_abandoned(path: &Path) -> bool {
 }
 
 fn is_object_file(path: &Path) -> bool {
-    let hidden = path.file_name().is_none_or(|name| name.as_encoded_bytes().starts_with(b"."));
-    !hidden && path.extension().is_some_and(|extension| extension == "json")
+    !is_hidden(path) && path.extension().is_some_and(|extension| extension == "json")
 }
 
 fn list(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
@@ -397,12 +406,16 @@ fn stamp(path: &Path, hash: &mut Context) {
 }
 
 fn read(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
+    read_up_to(path, MAX_FILE_BYTES)
+}
+
+fn read_up_to(path: &Path, limit: u64) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
     let size = match fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         other => other.map_err(|error| failed(path, &error))?.len(),
     };
-    if size > MAX_FILE_BYTES {
-        return Err(malformed(path, format!("{size} bytes, more than the limit of {MAX_FILE_BYTES}")));
+    if size > limit {
+        return Err(malformed(path, format!("{size} bytes, more than the limit of {limit}")));
     }
     match text::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -254,6 +254,17 @@ impl CaStore for KubernetesStore {
         self.all(|mirrors| mirrors.config_maps(name), kinds::config_maps_called(name)).await
     }
 
+    /// Asks the API server, because a watch can lag. It lists, since the roles of the CA do not allow `get`.
+    async fn config_map(&self, name: &ObjectName) -> Result<Option<RawConfigMap>, StoreError> {
+        let watched = self.mirrors().and_then(|mirrors| mirrors.config_maps(&name.name));
+        if watched.is_some_and(|scoped| scoped.of(&name.namespace).is_none()) {
+            return Ok(None);
+        }
+        let WatchedKind { collection, decode } = kinds::config_maps_called(&name.name);
+        let kind = WatchedKind { collection: collection.in_namespace(&name.namespace), decode };
+        Ok(list(&self.api, kind).await.map_err(refused)?.pop())
+    }
+
     async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
         let content = match &map.version {
             None => Content::New(documents::encode_config_map(map)),

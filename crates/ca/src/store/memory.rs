@@ -1,7 +1,7 @@
 //! In-memory store for tests, with configurable errors.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use portcullis_base::names::object::ObjectName;
 
@@ -29,9 +29,10 @@ pub struct Contents {
     next_version: u64,
 }
 
-#[derive(Default)]
+/// Clones share their contents.
+#[derive(Clone, Default)]
 pub struct MemoryStore {
-    contents: Mutex<Contents>,
+    contents: Arc<Mutex<Contents>>,
 }
 
 impl MemoryStore {

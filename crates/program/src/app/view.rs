@@ -39,7 +39,7 @@ impl Control {
         let mut others = self.edits.diagnostics(config_map, &self.handover.wanted);
         let peers = self.workers.untrusted_peers.subscribe();
         others.extend(self.edits.untrusted_peers(config_map, &peers.borrow(), &self.settings));
-        others.extend(self.ca.as_ref().and_then(|ca| ca.problem().borrow().clone()));
+        others.extend(self.ca.iter().flat_map(|ca| ca.problem().borrow().clone()));
         others.extend(self.issuers.diagnostics().into_iter().map(|it| self.diagnostics.locate(it)));
         others.extend(self.sources.diagnostics());
         others.extend(self.limit_server_outage());

@@ -17,7 +17,7 @@ use portcullis_base::pod::PodIdentity;
 use portcullis_base::text;
 use portcullis_ca::accounts::{AccountOptions, ENABLE_BY_DEFAULT};
 use portcullis_ca::authn::issuers::{FetchedKeys, IssuerOptions, KeySource};
-use portcullis_ca::authority::TtlPolicy;
+use portcullis_ca::authority::{Concern, TtlPolicy};
 use portcullis_ca::bundle::RootBundle;
 use portcullis_ca::controller::ControllerOptions;
 use portcullis_ca::distribution::RootConfigMaps;
@@ -49,7 +49,7 @@ const RESYNC: Duration = Duration::from_secs(5);
 pub struct WorkloadCa {
     shared: Shared,
     sockets: Listeners,
-    problem: watch::Sender<Option<Diagnostic>>,
+    problem: watch::Sender<Vec<Diagnostic>>,
     stop: watch::Sender<bool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -81,7 +81,7 @@ impl WorkloadCa {
                 metrics: Metrics::default(),
             },
             sockets,
-            problem: watch::Sender::new(None),
+            problem: watch::Sender::default(),
             stop: watch::Sender::new(false),
             thread: None,
         })
@@ -101,8 +101,8 @@ impl WorkloadCa {
         &self.shared.metrics
     }
 
-    /// The reason why the CA is not running or not writing, if any.
-    pub fn problem(&self) -> watch::Receiver<Option<Diagnostic>> {
+    /// Why the CA is not running or not writing, and what else needs attention.
+    pub fn problem(&self) -> watch::Receiver<Vec<Diagnostic>> {
         self.problem.subscribe()
     }
 
@@ -146,7 +146,7 @@ impl WorkloadCa {
                         Ok(()) => return,
                         Err(error) => {
                             let state = format!("is not running: {}", with_causes(&error));
-                            problem.send_replace(Some(diagnostic("WorkloadCaDown", &state)));
+                            problem.send_replace(vec![diagnostic(Severity::Error, "WorkloadCaDown", &state)]);
                         }
                     }
                     tokio::select! {
@@ -172,26 +172,21 @@ impl WorkloadCa {
 async fn run(
     shared: &Shared,
     sockets: &mut Listeners,
-    problem: &watch::Sender<Option<Diagnostic>>,
+    problem: &watch::Sender<Vec<Diagnostic>>,
     mut stop: Stop,
 ) -> anyhow::Result<()> {
+    let report = |found: &[CaProblem]| drop(problem.send_replace(found.iter().map(describe).collect()));
     let start = async {
         let setup = setup(shared)?;
-        Ok(Instance::start(store(&shared.settings).await?, setup, shared.metrics.clone()).await?)
+        Ok(Instance::start(store(&shared.settings).await?, setup, shared.metrics.clone(), report).await?)
     };
     let instance: anyhow::Result<Instance> = tokio::select! {
         instance = start => instance,
         () = stopped(&mut stop) => return Ok(()),
     };
     let instance = instance?;
-    problem.send_replace(None);
+    report(&[]);
     let listeners = sockets.try_clone()?;
-    let describe = |found: &CaProblem| match found {
-        CaProblem::Election { .. } => diagnostic("WorkloadCaLeaseUnavailable", &found.to_string()),
-        CaProblem::Root(_) => diagnostic("WorkloadCaRootUnavailable", &found.to_string()),
-        CaProblem::PodCertificates(_) => diagnostic("PodCertificatesUnavailable", &found.to_string()),
-    };
-    let report = |found: Option<&CaProblem>| drop(problem.send_replace(found.map(describe)));
     let mut running = pin!(instance.run(listeners, stop.clone(), report));
     tokio::select! {
         result = &mut running => return Ok(result?),
@@ -201,9 +196,21 @@ async fn run(
     Ok(running.await?)
 }
 
-fn diagnostic(reason: &'static str, state: &str) -> Diagnostic {
-    let message = format!("The workload CA {state}.");
-    Diagnostic::general(Severity::Error, "", reason, message)
+fn describe(problem: &CaProblem) -> Diagnostic {
+    let (severity, reason) = match problem {
+        CaProblem::Waiting(_) => (Severity::Error, "WorkloadCaWaiting"),
+        CaProblem::Election { .. } => (Severity::Error, "WorkloadCaLeaseUnavailable"),
+        CaProblem::Root(_) | CaProblem::Trust(Concern::Revoked(_)) => {
+            (Severity::Error, "WorkloadCaRootUnavailable")
+        }
+        CaProblem::PodCertificates(_) => (Severity::Error, "PodCertificatesUnavailable"),
+        CaProblem::Trust(_) => (Severity::Warning, "WorkloadCaTrustOutdated"),
+    };
+    diagnostic(severity, reason, &problem.to_string())
+}
+
+fn diagnostic(severity: Severity, reason: &'static str, state: &str) -> Diagnostic {
+    Diagnostic::general(severity, "", reason, format!("The workload CA {state}."))
 }
 
 async fn store(settings: &Settings) -> anyhow::Result<AnyStore> {
@@ -262,6 +269,7 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
         }
         None => None,
     };
+    let replaced_root = settings.ca_replace_root.as_deref().map(str::parse).transpose();
     let trusted = settings.ca_trusted_node_accounts.iter();
     Ok(InstanceOptions {
         max_connections: portcullis_net::files::FileLimit::of_process().of_ca(),
@@ -270,6 +278,7 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
                 storage_namespace,
                 trust_domain,
                 max_workload_ttl: Some(settings.ca_max_workload_cert_ttl),
+                replaced_root: replaced_root.map_err(anyhow::Error::msg).context("ca-replace-root")?,
                 ..RootOptions::default()
             },
             accounts: settings.ca_accounts.then_some(accounts),

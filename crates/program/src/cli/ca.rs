@@ -23,9 +23,11 @@ use clap::{Arg, ArgAction, Args, Subcommand, ValueEnum};
 use portcullis_base::text;
 use portcullis_ca::authority::Authority;
 use portcullis_ca::bundle::RootBundle;
+use portcullis_ca::certificate::Fingerprint;
 use portcullis_ca::distribution::RootConfigMaps;
 use portcullis_ca::identity;
 use portcullis_ca::key::KeyAlgorithm;
+use portcullis_ca::published::Published;
 use portcullis_ca::roots::{self, NextRoot, RootOptions, SelfSignedRoot};
 use portcullis_ca::signing_ca::{self, CaSource};
 use portcullis_ca::store::any::AnyStore;
@@ -54,6 +56,8 @@ enum Command {
     Rotate(root::RotateArgs),
     /// Start the next phase of replacing the CA key: trust the next root, sign with it, remove the old one.
     RotateKey(root::RotateKeyArgs),
+    /// Let workloads trust further roots besides the self-signed one, such as that of your company before it signs.
+    Trust(root::TrustArgs),
     /// Issue a certificate with a new key.
     Issue(issue::IssueArgs),
     /// Request a certificate from a running CSR service, with a token or a certificate to renew.
@@ -112,6 +116,10 @@ struct Common {
     /// PEM file with additional root certificates that workloads should trust.
     #[arg(long, global = true, value_name = "FILE")]
     root_cert: Option<PathBuf>,
+    /// SHA-256 fingerprint of a published root that `init` and `serve` give up to start anew. Running workloads then
+    /// trust no new certificate.
+    #[arg(long, global = true, value_name = "FINGERPRINT", env = "PORTCULLIS_CA_REPLACE_ROOT")]
+    replace_root: Option<Fingerprint>,
     /// Output format.
     #[arg(long, global = true, value_enum, default_value_t = OutputFormat::Text)]
     output: OutputFormat,
@@ -150,7 +158,7 @@ fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
         let mut context = Context::new(args.common).await?;
         let manages_root = matches!(
             *args.command,
-            Command::Init | Command::Show(_) | Command::Rotate(_) | Command::RotateKey(_)
+            Command::Init | Command::Show(_) | Command::Rotate(_) | Command::RotateKey(_) | Command::Trust(_)
         );
         if manages_root && context.ca_source == CaSource::Store {
             context.root = roots::locate(&context.store, &context.root).await?;
@@ -160,6 +168,7 @@ fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
             Command::Show(args) => root::show(&context, args, output).await,
             Command::Rotate(args) => root::rotate(&context, args, output).await,
             Command::RotateKey(args) => root::rotate_key(&context, args, output).await,
+            Command::Trust(args) => root::trust(&context, args, output).await,
             Command::Issue(args) => issue::issue(&context, args, output).await,
             Command::Csr(args) => csr::csr(&context, args, output).await,
             Command::Verify(args) => verify::verify(&context, args, output).await,
@@ -196,6 +205,7 @@ impl Context {
             },
             lifetime: common.ca_ttl,
             extra_roots,
+            replaced_root: common.replace_root,
             ..RootOptions::default()
         };
         let store = match common.source {
@@ -220,9 +230,14 @@ impl Context {
     async fn self_signed(&self) -> anyhow::Result<SelfSignedRoot> {
         anyhow::ensure!(
             self.plugged().await?.is_none(),
-            "the CA is plugged in: replace its files or its Secret to rotate it"
+            "the CA is plugged in: change its files or its Secret instead"
         );
+        self.published().await?.complete_backup(&self.store, &self.root, None, now()).await?;
         Ok(roots::load(&self.store, &self.root, now()).await?)
+    }
+
+    async fn published(&self) -> anyhow::Result<Published> {
+        Ok(Published::read(&self.store, &self.root.storage_namespace).await?)
     }
 
     /// The plugged-in CA if there is one, otherwise the self-signed root.
@@ -238,7 +253,9 @@ impl Context {
 
     /// From `--ca-dir`, or from the Secret `cacerts`.
     async fn plugged(&self) -> anyhow::Result<Option<Authority>> {
-        let found = signing_ca::plugged_in(&self.store, &self.ca_source, &self.root, now()).await?;
+        let published = self.published().await?;
+        let found =
+            signing_ca::select_plugged(&self.store, &self.ca_source, &self.root, &published, now()).await?;
         Ok(found.map(|(_, authority)| authority))
     }
 }

@@ -390,6 +390,10 @@ topics! {
         WorkloadCaLeaseUnavailable: "The leader election of the workload CA fails.", "Check the RBAC rules for Leases.";
         WorkloadCaRootUnavailable: "The workload CA has no usable root.",
             "Remove the cause in the message; see [CA](ca.md).";
+        WorkloadCaTrustOutdated: "A revocation list of the workload CA is expired or missing, or its files lack a published root.",
+            "Update its files; see [trust](ca-trust.md).";
+        WorkloadCaWaiting: "The workload CA has no signing certificate for the published roots.",
+            "[Restore it](ca-trust.md#backup-and-restore).";
     }
     "Settings and operation" {
         BackendLimit: "Requests were refused, because their backend had too many in flight.", "Check whether it hangs.";

@@ -1,22 +1,27 @@
 //! Manifests in the source directories.
 //!
-//! If a file becomes invalid, its last valid content stays in use.
+//! If a file becomes invalid or its folder unreadable, its last valid content stays in use.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use portcullis_store::manifest::has_manifest_extension;
+use portcullis_store::manifest::files::{Listing, MAX_FILE_SIZE};
 
-use super::{StoreError, list, malformed, read};
+use super::{Kind, StoreError, failed, malformed, read_up_to};
 use crate::store::documents::Documents;
+
+/// Of a set of folders that changes while it is read.
+const MAX_ATTEMPTS: usize = 4;
 
 pub struct Manifests {
     folders: Vec<PathBuf>,
+    state: PathBuf,
     cache: Mutex<BTreeMap<PathBuf, CachedManifest>>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct CachedManifest {
     /// The last valid content.
     content: Option<Arc<Documents>>,
@@ -25,53 +30,94 @@ struct CachedManifest {
 }
 
 impl Manifests {
-    pub fn new(folders: Vec<PathBuf>) -> Self {
-        Self { folders, cache: Mutex::default() }
+    /// The objects of the CA in `state` are no manifests, even if they are below one of the `folders`.
+    pub fn new(folders: Vec<PathBuf>, state: &Path) -> Self {
+        Self { folders, state: state.to_owned(), cache: Mutex::default() }
     }
 
     pub fn folders(&self) -> &[PathBuf] {
         &self.folders
     }
 
-    /// Also returns an error if a file has never been valid, so that the result is incomplete.
-    pub fn read(&self) -> Result<(Documents, Option<StoreError>), StoreError> {
+    pub fn list(&self) -> Listing {
+        let mut listing = Listing::of(self.folders.iter().map(PathBuf::as_path));
+        let own =
+            [Kind::Secret, Kind::ConfigMap].map(|kind| fs::canonicalize(self.state.join(kind.folder())).ok());
+        let is_own = |path: &Path| {
+            let kind = path
+                .ancestors()
+                .nth(2)
+                .filter(|it| it.ends_with(Kind::Secret.folder()) || it.ends_with(Kind::ConfigMap.folder()));
+            kind.and_then(|it| fs::canonicalize(it).ok()).is_some_and(|it| own.contains(&Some(it)))
+        };
+        listing.files.retain(|path| !is_own(path));
+        listing
+    }
+
+    /// Also returns an error if the result may be incomplete.
+    pub fn read(&self) -> (Documents, Option<StoreError>) {
         let mut known = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut before = std::mem::take(&mut *known);
-        let (mut all, mut unread) = (Documents::default(), None);
-        for folder in &self.folders {
-            for path in list(folder)?.into_iter().filter(|path| is_manifest(path)) {
-                let mut file = before.remove(&path).unwrap_or_default();
-                match documents(&path) {
-                    Ok(None) => continue,
-                    Ok(Some(documents)) => {
-                        file = CachedManifest { content: Some(Arc::new(documents)), error: None }
-                    }
-                    Err(error) => {
-                        if file.error.as_ref() != Some(&error) {
-                            tracing::warn!(%error, "invalid manifest, its last valid content stays in use");
-                        }
-                        file.error = Some(error);
-                    }
-                }
-                match &file.content {
-                    Some(documents) => all.extend(documents),
-                    None => unread = file.error.clone(),
-                }
-                known.insert(path, file);
+        let mut listing = self.list();
+        for _ in 0..MAX_ATTEMPTS {
+            let files = read_listed(&listing, &known);
+            // A file that moves meanwhile is in neither place, which would delete the keys of its accounts.
+            let again = self.list();
+            if again.manifests().eq(listing.manifests()) {
+                *known = files;
+                let unlisted = listing.unreadable.first().map(|(folder, error)| failed(folder, error));
+                return combine(&known, unlisted);
             }
+            listing = again;
         }
-        Ok((all, unread))
+        combine(
+            &known,
+            Some(StoreError::Unavailable(
+                "the manifests changed during every attempt to read them".to_owned(),
+            )),
+        )
     }
 }
 
+fn read_listed(
+    listing: &Listing,
+    before: &BTreeMap<PathBuf, CachedManifest>,
+) -> BTreeMap<PathBuf, CachedManifest> {
+    let is_unlisted = |path: &Path| listing.unreadable.iter().any(|(folder, _)| path.starts_with(folder));
+    let unlisted =
+        before.iter().filter(|(path, _)| is_unlisted(path)).map(|(path, file)| (path.clone(), file.clone()));
+    let listed = listing.manifests().filter_map(|path| {
+        let file = match documents(path) {
+            Ok(documents) => CachedManifest { content: Some(Arc::new(documents?)), error: None },
+            Err(error) => {
+                let before = before.get(path).cloned().unwrap_or_default();
+                if before.error.as_ref() != Some(&error) {
+                    tracing::warn!(%error, "invalid manifest, its last valid content stays in use");
+                }
+                CachedManifest { error: Some(error), ..before }
+            }
+        };
+        Some((path.clone(), file))
+    });
+    unlisted.chain(listed).collect()
+}
+
+fn combine(
+    files: &BTreeMap<PathBuf, CachedManifest>,
+    mut unread: Option<StoreError>,
+) -> (Documents, Option<StoreError>) {
+    let mut all = Documents::default();
+    for file in files.values() {
+        match &file.content {
+            Some(documents) => all.extend(documents),
+            None => unread = file.error.clone(),
+        }
+    }
+    (all, unread)
+}
+
 fn documents(path: &Path) -> Result<Option<Documents>, StoreError> {
-    let Some(bytes) = read(path)? else { return Ok(None) };
+    let Some(bytes) = read_up_to(path, MAX_FILE_SIZE)? else { return Ok(None) };
     let mut documents = Documents::default();
     documents.add(&bytes).map_err(|reason| malformed(path, reason))?;
     Ok(Some(documents))
-}
-
-pub fn is_manifest(path: &Path) -> bool {
-    let hidden = path.file_name().is_none_or(|name| name.as_encoded_bytes().starts_with(b"."));
-    !hidden && path.is_file() && has_manifest_extension(path)
 }

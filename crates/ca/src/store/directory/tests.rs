@@ -157,7 +157,7 @@ async fn old_temporary_files_are_deleted() {
         let draft = File::create(place.join(name)).unwrap();
         draft.set_modified(std::time::SystemTime::now() - age).unwrap();
     }
-    let _followed = store.follow();
+    let _followed = store.follow("istio-system");
     let left: Vec<_> = list(&place).unwrap();
     assert_eq!(left, [place.join(".draft-2-0"), place.join("istio.web.json")]);
 }
@@ -240,7 +240,7 @@ async fn rotation_works_on_files() {
 #[tokio::test]
 async fn a_watched_store_reports_changes() {
     let (folder, plain) = store();
-    let store = plain.clone().follow();
+    let store = plain.clone().follow("istio-system");
     let told = async |since: &ChangeToken| {
         tokio::time::timeout(std::time::Duration::from_secs(20), store.changed(since)).await.unwrap();
         // A write causes several events.

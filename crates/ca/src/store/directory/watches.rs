@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use notify::event::{AccessKind, AccessMode};
-use notify::{EventKind, RecommendedWatcher, RecursiveMode, Watcher};
+use notify::event::{AccessKind, AccessMode, ModifyKind};
+use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher};
+use portcullis_store::manifest::has_manifest_extension;
 use tokio::sync::watch;
 
 use super::{ChangeToken, StoreError};
@@ -29,20 +30,16 @@ struct Scanned {
 }
 
 impl Watches {
-    /// `own` is watched recursively, `manifests` is not.
     pub fn new(own: &[PathBuf], manifests: &[PathBuf]) -> notify::Result<Self> {
         let changes = watch::Sender::new(0);
         let told = changes.clone();
-        let mut watcher = notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
-            if event.map_or(true, |event| event.need_rescan() || changes_something(event.kind)) {
+        let mut watcher = notify::recommended_watcher(move |event: notify::Result<Event>| {
+            if event.map_or(true, |event| event.need_rescan() || changes_something(&event)) {
                 told.send_modify(|count| *count += 1);
             }
         })?;
-        for folder in own {
+        for folder in own.iter().chain(manifests) {
             watcher.watch(folder, RecursiveMode::Recursive)?;
-        }
-        for folder in manifests {
-            watcher.watch(folder, RecursiveMode::NonRecursive)?;
         }
         Ok(Self { changes, scanned: Mutex::default(), _watcher: watcher })
     }
@@ -76,10 +73,12 @@ fn token_of(changes: u64) -> ChangeToken {
     ChangeToken(changes.to_string())
 }
 
-/// Ignores read access, such as that of the CA itself.
-fn changes_something(kind: EventKind) -> bool {
-    match kind {
-        EventKind::Access(AccessKind::Close(AccessMode::Write)) => true,
+/// Ignores read access, such as that of the CA itself, and writes to other files, such as logs.
+fn changes_something(event: &Event) -> bool {
+    match event.kind {
+        EventKind::Access(AccessKind::Close(AccessMode::Write)) | EventKind::Modify(ModifyKind::Data(_)) => {
+            event.paths.iter().any(|path| has_manifest_extension(path))
+        }
         EventKind::Access(_) => false,
         _ => true,
     }

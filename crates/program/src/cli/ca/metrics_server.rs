@@ -1,7 +1,9 @@
-//! Admin server of `ca serve`: `/metrics` in the Prometheus text format and `/healthz`.
+//! Admin server of `ca serve`: `/metrics` in the Prometheus text format, `/healthz`, and `/readyz`, which fails
+//! until the CA can sign.
 
 use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,20 +23,31 @@ const TIMEOUTS: Timeouts =
     Timeouts { header: Duration::from_secs(10), lifetime: Some(Duration::from_secs(120)) };
 
 /// Returns when the port has drained.
-pub async fn serve(listener: TcpListener, registry: Registry, stop: Stop) {
+pub async fn serve(listener: TcpListener, registry: Registry, is_ready: Arc<AtomicBool>, stop: Stop) {
     let registry = Arc::new(registry);
     let started = portcullis_base::clock::now();
     let port = ControlPort { listener, name: "admin", max_connections: CONNECTIONS, stop };
     port.serve(|stream, stop| {
-        let registry = Arc::clone(&registry);
-        http1::serve(stream, TIMEOUTS, stop, move |request| ready(answer(&request, &registry, started)))
+        let (registry, is_ready) = (Arc::clone(&registry), Arc::clone(&is_ready));
+        http1::serve(stream, TIMEOUTS, stop, move |request| {
+            ready(answer(&request, &registry, is_ready.load(Ordering::Relaxed), started))
+        })
     })
     .await;
 }
 
-fn answer(request: &Request<Incoming>, registry: &Registry, started: i64) -> Response<Full<Bytes>> {
+fn answer(
+    request: &Request<Incoming>,
+    registry: &Registry,
+    is_ready: bool,
+    started: i64,
+) -> Response<Full<Bytes>> {
     let (status, body) = match (request.method(), request.uri().path()) {
-        (&Method::GET | &Method::HEAD, "/healthz") => (StatusCode::OK, "ok\n".to_owned()),
+        (&Method::GET | &Method::HEAD, "/readyz") if !is_ready => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "no signing certificate yet; the log has the reason\n".to_owned(),
+        ),
+        (&Method::GET | &Method::HEAD, "/healthz" | "/readyz") => (StatusCode::OK, "ok\n".to_owned()),
         (&Method::GET | &Method::HEAD, "/metrics") => {
             let mut text = process_metrics(started);
             // Writing to a string cannot fail.
@@ -42,7 +55,7 @@ fn answer(request: &Request<Incoming>, registry: &Registry, started: i64) -> Res
             (StatusCode::OK, text)
         }
         (&Method::GET | &Method::HEAD, _) => {
-            (StatusCode::NOT_FOUND, "not found: use /metrics or /healthz\n".to_owned())
+            (StatusCode::NOT_FOUND, "not found: use /metrics, /healthz or /readyz\n".to_owned())
         }
         _ => (StatusCode::METHOD_NOT_ALLOWED, "method not allowed: use GET or HEAD\n".to_owned()),
     };

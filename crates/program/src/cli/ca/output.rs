@@ -35,6 +35,8 @@ impl Printer {
 pub struct CertificateView {
     pub subject: String,
     pub serial: String,
+    /// SHA-256.
+    pub fingerprint: String,
     pub not_before: String,
     pub not_after: String,
     pub seconds_left: i64,
@@ -49,6 +51,7 @@ impl CertificateView {
         Self {
             subject: certificate.subject_text.clone(),
             serial: certificate.serial.clone(),
+            fingerprint: certificate.fingerprint().to_string(),
             not_before: rfc3339(certificate.not_before),
             not_after: rfc3339(certificate.not_after),
             seconds_left: (certificate.not_after - now).whole_seconds(),

@@ -1,18 +1,22 @@
-//! `ca init`, `show`, `rotate` and `rotate-key`.
+//! `ca init`, `show`, `rotate`, `rotate-key` and `trust`.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use portcullis_ca::authority::Authority;
 use portcullis_ca::bundle::RootBundle;
 use portcullis_ca::distribution::{self, Role};
+use portcullis_ca::plugged_in::PluggedInCa;
 use portcullis_ca::roots::rollover::{self, Phase, Readiness};
-use portcullis_ca::roots::{self, RolloverState, SelfSignedRoot};
+use portcullis_ca::roots::{self, RolloverState, RootError, SelfSignedRoot};
+use portcullis_ca::signing_ca::{self, CaSource};
 use serde::Serialize;
 
 use super::output::{CertificateView, Printer, rfc3339};
-use super::{Context, duration, now};
+use super::{Context, duration, now, read_roots};
 use crate::cli::output::Text;
 
 const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
@@ -40,6 +44,15 @@ pub struct RotateKeyArgs {
     /// Start the next phase even if not all workloads have the result of the current one.
     #[arg(long)]
     force: bool,
+}
+
+#[derive(Args)]
+pub struct TrustArgs {
+    /// PEM file with the root certificates.
+    file: PathBuf,
+    /// Remove them from the trusted roots instead.
+    #[arg(long)]
+    remove: bool,
 }
 
 #[derive(Args)]
@@ -78,23 +91,42 @@ struct RolloverView {
 }
 
 pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode> {
-    let plugged = context.plugged().await?.is_some();
-    anyhow::ensure!(
-        !plugged,
-        "the CA is plugged in and has its own root certificate: `ca init` is not needed"
-    );
-    let root = roots::load_or_create(&context.store, &context.root, now()).await?;
-    distribute(context, &root.authority, &root.material.roots).await?;
+    let published = context.published().await?;
+    let replaced = published.is_replaced(&context.root).then(|| published.roots());
+    if let Some(authority) = context.plugged().await? {
+        published.admit(&authority, None, &context.root, now())?;
+        let needless = "the CA is plugged in and has its own root certificate: `ca init` is not needed";
+        distribute(context, &authority, replaced.ok_or(anyhow::anyhow!(needless))?).await?;
+        return print(context, output, &authority, None, Readiness::default());
+    }
+    let root =
+        signing_ca::self_signed(&context.store, &CaSource::Store, &context.root, &published, now()).await?;
+    distribute(context, &root.authority, replaced.unwrap_or(&root.material.roots)).await?;
     print(context, output, &root.authority, Some(&root), Readiness::default())
 }
 
 pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow::Result<ExitCode> {
-    if let Some(authority) = context.plugged().await? {
-        return print(context, output, &authority, None, Readiness::default());
+    let published = context.published().await?;
+    let refusal = |authority: &Authority| {
+        let reason = published.admit(authority, None, &context.root, now()).err()?;
+        Some(format!("the CA does not sign with {}: {reason}", authority.signer().subject_text))
+    };
+    if let Some(stored) = context.plugged().await? {
+        let found = Readiness { warnings: Vec::from_iter(refusal(&stored)), ..Readiness::default() };
+        let authority = published.continued(&Arc::new(stored), &RootBundle::default(), &context.root, now());
+        return print(context, output, &authority, None, found);
     }
-    let root = context.self_signed().await?;
-    let waiting = readiness(context, args.settle.resolve(&root)).await?;
-    print(context, output, &root.authority, Some(&root), waiting)
+    let root = match roots::load(&context.store, &context.root, now()).await {
+        Err(error @ RootError::Missing(_)) => {
+            published.admit_new_root(&context.root, now())?;
+            return Err(error.into());
+        }
+        other => other?,
+    };
+    let mut found = readiness(context, args.settle.resolve(&root)).await?;
+    let early = PluggedInCa::load_secret(&context.store, &context.root.storage_namespace, now()).await?;
+    found.warnings.extend(early.iter().map(|(_, it)| it).chain([&*root.authority]).filter_map(refusal));
+    print(context, output, &root.authority, Some(&root), found)
 }
 
 pub async fn rotate(context: &Context, args: RotateArgs, output: Printer) -> anyhow::Result<ExitCode> {
@@ -115,6 +147,27 @@ pub async fn rotate_key(context: &Context, args: RotateKeyArgs, output: Printer)
     distribute(context, &root.authority, &before.material.roots).await?;
     let waiting = readiness(context, settle).await?;
     print(context, output, &root.authority, Some(&root), waiting)
+}
+
+pub async fn trust(context: &Context, args: TrustArgs, output: Printer) -> anyhow::Result<ExitCode> {
+    let (before, named, none) =
+        (context.self_signed().await?, read_roots(&args.file)?, RootBundle::default());
+    let file = args.file.display();
+    if let Some(other) =
+        named.iter().find(|it| !args.remove && (!it.permissions.is_ca || !it.is_valid_at(now())))
+    {
+        anyhow::bail!("{file}: {} is no CA certificate, or is not valid now", other.subject_text);
+    }
+    let signs = |it| named.has_key_of(it);
+    let has_next = matches!(&before.rollover, RolloverState::Trust { next, .. } if signs(next));
+    anyhow::ensure!(
+        !args.remove || !(signs(before.authority.signer()) || has_next),
+        "{file} has a root of this CA: use `ca rotate-key` to replace it"
+    );
+    let change = if args.remove { (&none, &named) } else { (&named, &none) };
+    let root = roots::change_trusted(&context.store, &context.root, change, now()).await?;
+    distribute(context, &root.authority, &before.material.roots).await?;
+    print(context, output, &root.authority, Some(&root), Readiness::default())
 }
 
 async fn distribute(context: &Context, authority: &Authority, previous: &RootBundle) -> anyhow::Result<()> {
@@ -154,6 +207,7 @@ fn print(
     if ends - now < EXPIRY_WARNING_PERIOD {
         warnings.push(format!("the CA certificate expires at {}; renew it now", rfc3339(ends)));
     }
+    warnings.extend(authority.concerns(now).iter().map(|concern| format!("the CA {concern}")));
     let view = RootView {
         mode: if root.is_some() { "self-signed" } else { "plugged-in" },
         secret: root.map(|_| context.root.secret_name().to_string()),

@@ -2,7 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
+use std::pin::pin;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -11,7 +14,7 @@ use portcullis_base::pod::PodIdentity;
 use portcullis_ca::accounts::AccountOptions;
 use portcullis_ca::authn::impersonation::Impersonation;
 use portcullis_ca::authn::issuers::{FetchedKeys, IssuerOptions, KeySource};
-use portcullis_ca::authority::TtlPolicy;
+use portcullis_ca::authority::{Concern, TtlPolicy};
 use portcullis_ca::controller::ControllerOptions;
 use portcullis_ca::hosts::HostOptions;
 use portcullis_ca::identity::CustomDnsNames;
@@ -27,7 +30,7 @@ use portcullis_settings::choices::{LogFormat, LogLevel};
 use portcullis_telemetry::logging::Logging;
 use prometheus_client::registry::Registry;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::citadel::CitadelArgs;
 use super::unsupported::UnsupportedFlags;
@@ -40,7 +43,7 @@ pub struct CaServeArgs {
     /// Address and port of the CSR service. Default: --grpc-port, otherwise 127.0.0.1:8060.
     #[arg(long, value_name = "ADDRESS")]
     grpc_address: Option<String>,
-    /// Address and port for /metrics and /healthz. Default: --monitoring-port, otherwise disabled.
+    /// Address and port for /metrics, /healthz and /readyz. Default: --monitoring-port, otherwise disabled.
     #[arg(long, value_name = "ADDRESS")]
     admin_address: Option<String>,
     /// Port of the SPIFFE bundle endpoint. Default: disabled.
@@ -126,23 +129,9 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
     let metrics = Metrics::default();
     let mut registry = Registry::default();
     metrics.register(&mut registry);
-    let instance = Instance::start(context.store, setup, metrics).await?;
-
-    let default = args.citadel.grpc_port.is_none().then_some(DEFAULT_GRPC_ADDRESS);
-    let grpc = listen(args.grpc_address.as_deref().or(default), args.bind_address, args.citadel.grpc_port)?;
-    let bundle = listen(None, args.bind_address, args.bundle_port)?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let (stop, stopped) = watch::channel(false);
-    let mut admin = None;
-    if let Some(listener) =
-        listen(args.admin_address.as_deref(), args.bind_address, args.citadel.monitoring_port)?
-    {
-        listener.set_nonblocking(true)?;
-        let listener = tokio::net::TcpListener::from_std(listener)?;
-        outln!("serving /metrics on {}", listener.local_addr()?);
-        admin = Some(tokio::spawn(metrics_server::serve(listener, registry, stopped.clone())));
-    }
     tokio::spawn(async move {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -150,23 +139,66 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
         }
         stop.send_replace(true);
     });
-    if let Some(listener) = &grpc {
-        outln!("serving istio.v1.auth.IstioCertificateService on {}", listener.local_addr()?);
-    }
-    if let Some(listener) = &bundle {
-        outln!("serving the SPIFFE bundle on {}", listener.local_addr()?);
-    }
-    let report = |problem: Option<&CaProblem>| {
-        // The controller logs problems of the root.
-        if let Some(problem @ (CaProblem::Election { .. } | CaProblem::PodCertificates(_))) = problem {
-            tracing::error!("the CA {problem}");
+    let (waits, mut stop_starting) = (Notify::new(), stopped.clone());
+    let mut starting = pin!(async {
+        let start = Instance::start(context.store, setup, metrics, |problems| {
+            log(problems);
+            waits.notify_one();
+        });
+        tokio::select! {
+            instance = start => anyhow::Ok(Some((instance?, listeners(&args)?))),
+            _ = stop_starting.wait_for(|stop| *stop) => Ok(None),
         }
+    });
+    // The admin port opens last, unless it has to show that the CA waits.
+    let at_once = tokio::select! {
+        started = &mut starting => Some(started?),
+        () = waits.notified() => None,
     };
-    instance.run(Listeners { csr: grpc, bundle }, stopped, report).await?;
+    let (mut admin, is_ready) = (None, Arc::new(AtomicBool::new(at_once.is_some())));
+    if let Some(listener) =
+        listen(args.admin_address.as_deref(), args.bind_address, args.citadel.monitoring_port)?
+    {
+        listener.set_nonblocking(true)?;
+        let listener = tokio::net::TcpListener::from_std(listener)?;
+        outln!("serving /metrics on {}", listener.local_addr()?);
+        admin =
+            Some(tokio::spawn(metrics_server::serve(listener, registry, is_ready.clone(), stopped.clone())));
+    }
+    let started = if let Some(started) = at_once { started } else { starting.await? };
+    if let Some((instance, listeners)) = started {
+        is_ready.store(true, Ordering::Relaxed);
+        if let Some(listener) = &listeners.csr {
+            outln!("serving istio.v1.auth.IstioCertificateService on {}", listener.local_addr()?);
+        }
+        if let Some(listener) = &listeners.bundle {
+            outln!("serving the SPIFFE bundle on {}", listener.local_addr()?);
+        }
+        instance.run(listeners, stopped, log).await?;
+    }
     if let Some(admin) = admin {
         admin.await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn log(problems: &[CaProblem]) {
+    for problem in problems {
+        match problem {
+            // The controller logs it.
+            CaProblem::Root(_) => {}
+            CaProblem::Trust(concern) if !matches!(concern, Concern::Revoked(_)) => {
+                tracing::warn!("the CA {problem}")
+            }
+            _ => tracing::error!("the CA {problem}"),
+        }
+    }
+}
+
+fn listeners(args: &CaServeArgs) -> anyhow::Result<Listeners> {
+    let default = args.citadel.grpc_port.is_none().then_some(DEFAULT_GRPC_ADDRESS);
+    let csr = listen(args.grpc_address.as_deref().or(default), args.bind_address, args.citadel.grpc_port)?;
+    Ok(Listeners { csr, bundle: listen(None, args.bind_address, args.bundle_port)? })
 }
 
 /// Listens on `address`, otherwise on `port` unless that is 0.

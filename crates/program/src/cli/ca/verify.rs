@@ -54,7 +54,7 @@ pub async fn verify(context: &Context, args: VerifyArgs, output: Printer) -> any
 fn describe(refusal: &Refusal) -> String {
     let words = match refusal.error {
         ChainError::SelfSigned | ChainError::UnknownIssuer => {
-            "the chain does not lead to a trusted root, or an intermediate certificate is missing"
+            "the chain is not signed by a trusted root, or an intermediate certificate is missing"
         }
         ChainError::BadSignature => {
             "the chain is not signed by a trusted root: a root with the name of the issuer has another key"

@@ -1,0 +1,40 @@
+//! The stored chains that an authority has verified, so that a reconciliation of thousands of Secrets costs signature
+//! checks only for those that changed.
+
+use std::collections::HashMap;
+use std::ops::RangeInclusive;
+use std::sync::{Mutex, PoisonError};
+
+use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_tls::path::{Purpose, Trust};
+
+use crate::certificate::Certificate;
+
+/// When full, all are verified again.
+const MAX_CHAINS: usize = 200_000;
+
+/// By digest, with the Unix seconds in which the chain is known to be valid.
+#[derive(Debug, Default)]
+pub struct Accepted(Mutex<HashMap<Box<[u8]>, RangeInclusive<u64>>>);
+
+impl Accepted {
+    /// `trust` must be the same in each call.
+    pub fn check(&self, trust: &Trust, chain: &[Certificate], now: u64) -> bool {
+        let Some((leaf, above)) = chain.split_first() else { return false };
+        let mut digest = Context::new(&SHA256);
+        chain.iter().for_each(|link| digest.update(link.der()));
+        let digest = digest.finish();
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.get(digest.as_ref()).is_some_and(|valid| valid.contains(&now)) {
+            return true;
+        }
+        let Ok(path) = trust.validate(leaf.der(), &super::ders(above), Purpose::Server, now) else {
+            return false;
+        };
+        if known.len() >= MAX_CHAINS {
+            known.clear();
+        }
+        known.insert(digest.as_ref().into(), now..=path.until);
+        true
+    }
+}

@@ -1,0 +1,56 @@
+//! Why a signer must not be used.
+
+use super::authority::IssueError;
+use super::certificate::{Certificate, Fingerprint};
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Discontinuity {
+    #[error(
+        "there is no signing certificate for the published root {root}: restore the Secret or the files of the CA. {}",
+        anew(root)
+    )]
+    NoSigner { root: PublishedRoot },
+    #[error(
+        "the signing certificate {signer} does not lead to the published root {root}, so running workloads would reject its \
+         certificates: restore the previous CA, and give it the new root first (in its root-cert.pem, or with `ca trust`). {}",
+        anew(root)
+    )]
+    Unrelated { signer: String, root: PublishedRoot },
+    #[error("a published list revokes the signing certificate {signer} or its chain ({error}): replace it")]
+    Revoked { signer: String, error: IssueError },
+    #[error("the signing certificate {signer} cannot issue for the trust domain {trust_domain}: {error}")]
+    Unfit { signer: String, trust_domain: String, error: IssueError },
+}
+
+impl Discontinuity {
+    /// Whether it is about the published state, not about the signer alone.
+    pub fn lacks_signer(&self) -> bool {
+        !matches!(self, Self::Unfit { .. })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PublishedRoot {
+    subject: String,
+    fingerprint: Fingerprint,
+}
+
+impl From<&Certificate> for PublishedRoot {
+    fn from(root: &Certificate) -> Self {
+        Self { subject: root.subject_text.clone(), fingerprint: root.fingerprint() }
+    }
+}
+
+impl std::fmt::Display for PublishedRoot {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.subject)
+    }
+}
+
+fn anew(root: &PublishedRoot) -> String {
+    format!(
+        "To start anew, after which no running workload is trusted, run `portcullis ca init --replace-root {}` or set that \
+         fingerprint as ca.replaceRoot in the chart",
+        root.fingerprint
+    )
+}

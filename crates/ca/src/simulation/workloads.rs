@@ -1,0 +1,103 @@
+//! Workloads that mount a Secret or call the CSR service. They verify with webpki, as ztunnel does.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::pem;
+use rustls::RootCertStore;
+use rustls::server::WebPkiClientVerifier;
+use rustls_pki_types::UnixTime;
+use time::OffsetDateTime;
+
+use super::{DAY, World};
+use crate::certificate::Certificate;
+use crate::fixtures::issue;
+
+pub const ACCOUNTS: [&str; 2] = ["web", "db"];
+/// They renew it after a third.
+const AGENT_LIFETIME: Duration = DAY.saturating_mul(45);
+/// After this, each workload has seen a change, even with failed writes in between.
+pub const SETTLE: Duration = DAY.saturating_mul(36);
+
+#[derive(Default)]
+pub struct Workloads(BTreeMap<&'static str, Workload>);
+
+struct Workload {
+    chain: Vec<Certificate>,
+    roots: Vec<Certificate>,
+    lists: String,
+    next_read: OffsetDateTime,
+}
+
+impl Workloads {
+    pub fn refresh(&mut self, world: &mut World) {
+        let read = |text: &[u8]| Certificate::from_pem(text).unwrap();
+        let map = world.store.contents().config_maps.get(&ObjectName::new("shop", "istio-ca-crl")).cloned();
+        let lists = map.map(|map| map.data["ca-crl.pem"].clone()).unwrap_or_default();
+        for name in ACCOUNTS.into_iter().chain(["agent", "node"]) {
+            if self.0.get(name).is_some_and(|it| world.now < it.next_read) {
+                continue;
+            }
+            let (chain, roots, pause) = if ACCOUNTS.contains(&name) {
+                let secret = world
+                    .store
+                    .contents()
+                    .secrets
+                    .get(&ObjectName::new("shop", format!("istio.{name}")))
+                    .cloned();
+                let Some(secret) = secret else { continue };
+                (
+                    read(secret.bytes("cert-chain.pem")),
+                    read(secret.bytes("root-cert.pem")),
+                    world.rng.u32(..10) * DAY,
+                )
+            } else {
+                let Some(authority) =
+                    world.authority().filter(|it| it.expires_at() > world.now && !it.is_revoked())
+                else {
+                    continue;
+                };
+                let mut answer = authority.csr_response(&issue(&authority, AGENT_LIFETIME, world.now).leaf);
+                let roots = read(answer.pop().unwrap().as_bytes());
+                (read(answer.concat().as_bytes()), roots, AGENT_LIFETIME / 3)
+            };
+            self.0
+                .insert(name, Workload { chain, roots, lists: lists.clone(), next_read: world.now + pause });
+        }
+    }
+
+    /// `revoked` are serial numbers, each with the time of its revocation.
+    pub fn check(
+        &self,
+        revoked: &BTreeMap<String, OffsetDateTime>,
+        now: OffsetDateTime,
+    ) -> Result<(), String> {
+        let is_excused = |peer: &Workload| {
+            peer.chain.iter().any(|it| revoked.get(&it.serial).is_some_and(|at| now < *at + SETTLE))
+        };
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(now.unix_timestamp().cast_unsigned()));
+        for (name, workload) in &self.0 {
+            // webpki ignores the dates of a root, but OpenSSL and Go do not.
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(
+                workload.roots.iter().filter(|it| it.is_valid_at(now)).map(|it| it.der().clone()),
+            );
+            let verifier = WebPkiClientVerifier::builder_with_provider(
+                roots.into(),
+                portcullis_certs::crypto::provider().clone(),
+            )
+            .with_crls(pem::saved(workload.lists.as_bytes()).unwrap())
+            .allow_unknown_revocation_status()
+            .build()
+            .map_err(|error| format!("{name} has no valid root: {error}"))?;
+            for (other, peer) in self.0.iter().filter(|(other, peer)| *other != name && !is_excused(peer)) {
+                let chain: Vec<_> = peer.chain.iter().map(|it| it.der().clone()).collect();
+                verifier
+                    .verify_client_cert(&chain[0], &chain[1..], time)
+                    .map_err(|error| format!("{name} rejects {other}: {error}"))?;
+            }
+        }
+        Ok(())
+    }
+}
