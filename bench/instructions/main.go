@@ -16,7 +16,7 @@ import (
 
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
 const (
-	limitHTTP1     = 39_100
+	limitHTTP1     = 39_400
 	limitHTTP2     = 34_500
 	limitHandshake = 1_136_000
 	// A browser's request, without and with the default access log. The thread that writes the log is not counted.

@@ -536,7 +536,8 @@ fn replaces(list: &[u8], other: &[u8]) -> bool {
         .is_some_and(|(list, other)| list.replaces(&other))
 }
 
-pub(crate) fn trust_in<'a>(
+/// As a peer of the mesh applies them.
+pub fn trust_in<'a>(
     certificates: impl Iterator<Item = &'a Certificate>,
     lists: &[CertificateRevocationListDer<'static>],
 ) -> Result<Trust, CaMaterialError> {

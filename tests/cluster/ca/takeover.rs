@@ -20,12 +20,17 @@ fn leaf(secret: &Value) -> Certificate {
     Certificate::first_from_pem(&chain).unwrap()
 }
 
-/// Of all Secrets outside the namespace `default`, and of the ConfigMap of Citadel.
+/// The versions of all Secrets outside the namespace `default`, and the root in the ConfigMap of Citadel.
 fn versions(plane: &ControlPlane) -> [String; 2] {
-    let columns = "-o=custom-columns=NAME:.metadata.name,VERSION:.metadata.resourceVersion";
-    [("secrets", "metadata.namespace!=default"), ("configmaps", "metadata.name=istio-security")]
-        .map(|(kind, fields)| plane.kubectl(&["get", kind, "-A", "--field-selector", fields, columns]))
-        .map(|table| table.lines().filter(|row| !row.starts_with("istio.portcullis-ca ")).collect())
+    [
+        ("secrets", "metadata.namespace!=default", ".metadata.resourceVersion"),
+        ("configmaps", "metadata.name=istio-security", ".data.caTLSRootCert"),
+    ]
+    .map(|(kind, fields, value)| {
+        let columns = format!("-o=custom-columns=NAME:.metadata.name,VALUE:{value}");
+        plane.kubectl(&["get", kind, "-A", "--field-selector", fields, &columns])
+    })
+    .map(|table| table.lines().filter(|row| !row.starts_with("istio.portcullis-ca ")).collect())
 }
 
 #[test]

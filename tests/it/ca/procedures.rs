@@ -96,6 +96,23 @@ fn the_move_to_the_root_of_a_company_loses_no_call() {
 }
 
 #[test]
+fn verify_applies_the_revocation_lists() {
+    let (state, root) = (State::new(), Authority::new("company"));
+    let leaf = root.workload("spiffe://cluster.local/ns/a/sa/b").serial(7).issue();
+    fs::write(state.path("leaf.pem"), leaf.certificates_pem()).unwrap();
+    fs::create_dir(state.path("own")).unwrap();
+    for (serial, code) in [(8, 0), (7, 1)] {
+        let (key, list) = (root.key().serialize_pem(), root.revocation_list(&[serial]));
+        for (name, text) in
+            [("tls.crt", root.pem()), ("ca.crt", root.pem()), ("tls.key", key), ("ca.crl", list)]
+        {
+            fs::write(state.path("own").join(name), text).unwrap();
+        }
+        assert_eq!(state.code(&["verify", "leaf.pem", "--ca-dir=own"]), code);
+    }
+}
+
+#[test]
 fn a_loss_and_the_restore_of_an_earlier_backup_lose_no_call() {
     let (mesh, service) = Mesh::start();
     let (backup, first) = (fs::read(mesh.state.secret_path(OWN)).unwrap(), mesh.credentials("web"));

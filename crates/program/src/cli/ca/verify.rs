@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Args;
+use portcullis_base::clock;
 use portcullis_ca::authority;
 use portcullis_ca::certificate::Certificate;
 use portcullis_tls::path::{ChainError, Purpose, Refusal};
@@ -18,7 +19,7 @@ use crate::cli::output::Text;
 pub struct VerifyArgs {
     /// PEM file with the certificate, followed by its chain.
     file: PathBuf,
-    /// PEM file with the trusted roots. Default: the trusted roots of the CA.
+    /// PEM file with the trusted roots. Default: the trusted roots and revocation lists of the CA.
     #[arg(long, value_name = "FILE")]
     roots: Option<PathBuf>,
 }
@@ -35,12 +36,13 @@ pub async fn verify(context: &Context, args: VerifyArgs, output: Printer) -> any
     let chain = Certificate::from_pem(&read(&args.file)?).with_context(|| args.file.display().to_string())?;
     let (leaf, intermediates) =
         chain.split_first().with_context(|| format!("{}: no certificate found", args.file.display()))?;
-    let roots = match &args.roots {
-        Some(path) => read_roots(path)?,
-        None => context.authority().await?.roots().clone(),
+    let trust = match &args.roots {
+        Some(path) => authority::trust_in(read_roots(path)?.iter(), &[])?,
+        None => context.authority().await?.trust().clone(),
     };
+    let above: Vec<_> = intermediates.iter().map(|link| link.der().clone()).collect();
     let usages = [Purpose::Server, Purpose::Client];
-    let check = |usage| authority::verify(leaf.der(), intermediates, &roots, usage, now());
+    let check = |usage| trust.validate(leaf.der(), &above, usage, clock::seconds());
     let reason = usages.into_iter().find_map(|usage| check(usage).err()).map(|error| describe(&error));
     let verification =
         Verification { valid: reason.is_none(), reason, certificate: CertificateView::new(leaf, now()) };
