@@ -4,6 +4,8 @@
 
 mod accepted;
 mod concerns;
+mod errors;
+mod material;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +19,15 @@ use time::OffsetDateTime;
 
 use self::accepted::Accepted;
 pub use self::concerns::Concern;
+use self::errors::rejection;
+pub use self::errors::{CaMaterialError, ClientCertificateError, IssueError};
+use self::material::{check_signer, order_chain};
 use super::bundle::{Edition, RootBundle};
 use super::certificate::{Certificate, CertificateError};
 use super::csr::PublicKey;
 use super::identity::WorkloadNames;
-use super::key::{KeyAlgorithm, KeyError, PrivateKey};
-use super::profile::{self, LeafProfile, ProfileError, Signer, SubjectName, Usage};
+use super::key::{KeyAlgorithm, PrivateKey};
+use super::profile::{self, LeafProfile, Signer, SubjectName, Usage};
 
 /// Subtracted from `notBefore`, for peers whose clock is behind.
 pub const BACKDATE: time::Duration = time::Duration::seconds(120);
@@ -47,78 +52,6 @@ impl TtlPolicy {
         };
         let requested = Duration::from_secs(requested);
         if requested > self.max { Err(IssueError::Ttl { requested, max: self.max }) } else { Ok(requested) }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CaMaterialError {
-    #[error("{0}: {1}")]
-    Certificate(&'static str, CertificateError),
-    #[error("{0}: {1}")]
-    Key(&'static str, KeyError),
-    #[error("signing certificate: the private key does not match")]
-    KeyMismatch,
-    #[error("signing certificate: not a CA certificate (basicConstraints CA:TRUE is missing)")]
-    NotCa,
-    #[error("signing certificate: keyUsage does not allow keyCertSign")]
-    NoCertSign,
-    #[error(
-        "signing certificate: extendedKeyUsage must be absent or allow both serverAuth and clientAuth, otherwise workload certificates do not verify"
-    )]
-    NoMutualTls,
-    #[error("signing certificate: expired at {0}")]
-    Expired(OffsetDateTime),
-    #[error("signing certificate: not valid before {0}")]
-    NotYetValid(OffsetDateTime),
-    #[error("signing certificate: the subject is not valid DER, so issued certificates would not verify")]
-    SubjectNotCanonical,
-    #[error("root certificates: no certificate found")]
-    NoRoot,
-    #[error("certificate chain: {subject} expired at {at}")]
-    ChainExpired { subject: String, at: OffsetDateTime },
-    #[error("certificate chain: issued certificates would not verify against the root certificates: {0}")]
-    NoPathToRoot(String),
-    #[error("annotation {0}: invalid value")]
-    Rollover(&'static str),
-    #[error("revocation list: {0}")]
-    RevocationList(String),
-}
-
-/// [`IssueError::label`] is the value of the `error` label in metrics.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum IssueError {
-    #[error(transparent)]
-    Csr(#[from] super::csr::CsrError),
-    #[error("requested TTL {requested:?} is greater than the max allowed TTL {max:?}")]
-    Ttl { requested: Duration, max: Duration },
-    #[error("signing certificate expired at {0}")]
-    SignerExpired(OffsetDateTime),
-    #[error("peers would reject the certificate: {0}")]
-    Rejected(Refusal),
-    #[error("the name constraints of the CA do not permit all of these names: {0}")]
-    Forbidden(String),
-    #[error("certificate could not be generated: {0}")]
-    Generation(#[from] ProfileError),
-}
-
-impl IssueError {
-    pub fn label(&self) -> &'static str {
-        match self {
-            Self::Csr(_) => "CSR_ERROR",
-            Self::Ttl { .. } => "TTL_ERROR",
-            Self::SignerExpired(_) | Self::Rejected(_) | Self::Forbidden(_) | Self::Generation(_) => {
-                "CERT_GEN_ERROR"
-            }
-        }
-    }
-
-    pub fn is_about_names(&self) -> bool {
-        matches!(self, Self::Forbidden(_))
-    }
-
-    /// Whether the caller can fix the request.
-    pub fn is_client_error(&self) -> bool {
-        matches!(self, Self::Csr(_) | Self::Ttl { .. })
     }
 }
 
@@ -492,14 +425,6 @@ impl Authority {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ClientCertificateError {
-    #[error(transparent)]
-    Certificate(#[from] CertificateError),
-    #[error(transparent)]
-    Chain(#[from] Refusal),
-}
-
 pub fn verify(
     leaf: &CertificateDer<'_>,
     intermediates: &[Certificate],
@@ -509,20 +434,6 @@ pub fn verify(
 ) -> Result<(), Refusal> {
     let trust = trust_in(roots.iter(), &[]).map_err(|_| Refusal::about(ChainError::UnknownIssuer, leaf))?;
     trust.validate(leaf, &ders(intermediates), purpose, seconds(now)).map(drop)
-}
-
-/// A new leaf has no subject and another serial number each time, so its names describe it.
-fn rejection(refusal: Refusal, leaf: &CertificateDer<'static>) -> IssueError {
-    let names = Certificate::from_der(leaf.clone())
-        .map(|it| [it.uris, it.dns_names].concat().join(", "))
-        .unwrap_or_default();
-    match refusal.error {
-        ChainError::Names | ChainError::ExcludedName => IssueError::Forbidden(names),
-        error if refusal == Refusal::about(error, leaf) => {
-            IssueError::Rejected(Refusal { error, certificate: format!("for {names}") })
-        }
-        _ => IssueError::Rejected(refusal),
-    }
 }
 
 fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
@@ -550,49 +461,6 @@ pub fn trust_in<'a>(
 
 pub(crate) fn seconds(time: OffsetDateTime) -> u64 {
     u64::try_from(time.unix_timestamp()).unwrap_or(0)
-}
-
-fn check_signer(signer: &Certificate, key: &PrivateKey, now: OffsetDateTime) -> Result<(), CaMaterialError> {
-    if signer.public_key_info != key.public_key_info() {
-        return Err(CaMaterialError::KeyMismatch);
-    }
-    if !signer.permissions.is_ca {
-        return Err(CaMaterialError::NotCa);
-    }
-    if !signer.permissions.can_sign_certificates {
-        return Err(CaMaterialError::NoCertSign);
-    }
-    if !signer.permissions.allows_mutual_tls {
-        return Err(CaMaterialError::NoMutualTls);
-    }
-    if signer.not_after < now {
-        return Err(CaMaterialError::Expired(signer.not_after));
-    }
-    if signer.not_before > now {
-        return Err(CaMaterialError::NotYetValid(signer.not_before));
-    }
-    if !profile::is_canonical_name(&signer.subject) {
-        return Err(CaMaterialError::SubjectNotCanonical);
-    }
-    Ok(())
-}
-
-/// Orders the signing certificate and its issuers up to the root, which is not included.
-fn order_chain(signer: &Certificate, mut pool: Vec<Certificate>, roots: &RootBundle) -> Vec<Certificate> {
-    let mut ordered = Vec::new();
-    let mut next = Some(signer.clone());
-    while let Some(link) = next {
-        // Also at an earlier version of a root.
-        if roots.contains(&link) || link.is_self_issued() && roots.has_key_of(&link) {
-            break;
-        }
-        pool.retain(|other| *other != link);
-        let issuer = pool.iter().position(|other| link.is_issued_by(other));
-        let above = if link.is_self_issued() { None } else { issuer.map(|at| pool.swap_remove(at)) };
-        ordered.push(link);
-        next = above;
-    }
-    ordered
 }
 
 #[cfg(test)]

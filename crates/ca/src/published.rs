@@ -193,9 +193,10 @@ impl Published {
         // cert-manager puts only its own root into the set that follows a self-signed one.
         let follows_own =
             self.predecessor.as_ref().is_some_and(|it| it.public_key_info != stored.signer().public_key_info);
-        let roots = match follows_own {
-            true => self.binding(options, now).without(stored.roots()),
-            false => self.roots_beyond(stored.edition(), stored.roots(), options, now),
+        let roots = if follows_own {
+            self.binding(options, now).without(stored.roots())
+        } else {
+            self.roots_beyond(stored.edition(), stored.roots(), options, now)
         };
         let (roots, lists) = (roots.without(removed), self.lists_for(stored, options, now));
         if roots.is_empty() && lists.is_empty() {
@@ -222,7 +223,8 @@ impl Published {
         let stays = |der: &CertificateRevocationListDer<'static>| {
             let Some(list) = RevocationList::parse(der) else { return false };
             let can_revoke = !list.is_empty()
-                && (list.this_update..list.this_update.saturating_add(longest)).contains(&seconds(now));
+                && list.has_started(seconds(now))
+                && seconds(now) < list.this_update.saturating_add(longest);
             // Peers select a list by the name of its issuer, so one of an earlier key would fail the current one.
             let fits = || trust_in(stored.issuers(), std::slice::from_ref(der)).is_ok();
             (stored.has_issuer_of(&list) || can_revoke) && !is_superseded(&list) && fits()

@@ -1,0 +1,105 @@
+//! Why an authority cannot be built, or refuses a request.
+
+use std::time::Duration;
+
+use portcullis_tls::path::{ChainError, Refusal};
+use rustls_pki_types::CertificateDer;
+use time::OffsetDateTime;
+
+use crate::certificate::{Certificate, CertificateError};
+use crate::key::KeyError;
+use crate::profile::ProfileError;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CaMaterialError {
+    #[error("{0}: {1}")]
+    Certificate(&'static str, CertificateError),
+    #[error("{0}: {1}")]
+    Key(&'static str, KeyError),
+    #[error("signing certificate: the private key does not match")]
+    KeyMismatch,
+    #[error("signing certificate: not a CA certificate (basicConstraints CA:TRUE is missing)")]
+    NotCa,
+    #[error("signing certificate: keyUsage does not allow keyCertSign")]
+    NoCertSign,
+    #[error(
+        "signing certificate: extendedKeyUsage must be absent or allow both serverAuth and clientAuth, otherwise workload certificates do not verify"
+    )]
+    NoMutualTls,
+    #[error("signing certificate: expired at {0}")]
+    Expired(OffsetDateTime),
+    #[error("signing certificate: not valid before {0}")]
+    NotYetValid(OffsetDateTime),
+    #[error("signing certificate: the subject is not valid DER, so issued certificates would not verify")]
+    SubjectNotCanonical,
+    #[error("root certificates: no certificate found")]
+    NoRoot,
+    #[error("certificate chain: {subject} expired at {at}")]
+    ChainExpired { subject: String, at: OffsetDateTime },
+    #[error("certificate chain: issued certificates would not verify against the root certificates: {0}")]
+    NoPathToRoot(String),
+    #[error("annotation {0}: invalid value")]
+    Rollover(&'static str),
+    #[error("revocation list: {0}")]
+    RevocationList(String),
+}
+
+/// [`IssueError::label`] is the value of the `error` label in metrics.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IssueError {
+    #[error(transparent)]
+    Csr(#[from] crate::csr::CsrError),
+    #[error("requested TTL {requested:?} is greater than the max allowed TTL {max:?}")]
+    Ttl { requested: Duration, max: Duration },
+    #[error("signing certificate expired at {0}")]
+    SignerExpired(OffsetDateTime),
+    #[error("peers would reject the certificate: {0}")]
+    Rejected(Refusal),
+    #[error("the name constraints of the CA do not permit all of these names: {0}")]
+    Forbidden(String),
+    #[error("certificate could not be generated: {0}")]
+    Generation(#[from] ProfileError),
+}
+
+impl IssueError {
+    pub fn label(&self) -> &'static str {
+        match self {
+            Self::Csr(_) => "CSR_ERROR",
+            Self::Ttl { .. } => "TTL_ERROR",
+            Self::SignerExpired(_) | Self::Rejected(_) | Self::Forbidden(_) | Self::Generation(_) => {
+                "CERT_GEN_ERROR"
+            }
+        }
+    }
+
+    pub fn is_about_names(&self) -> bool {
+        matches!(self, Self::Forbidden(_))
+    }
+
+    /// Whether the caller can fix the request.
+    pub fn is_client_error(&self) -> bool {
+        matches!(self, Self::Csr(_) | Self::Ttl { .. })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ClientCertificateError {
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+    #[error(transparent)]
+    Chain(#[from] Refusal),
+}
+
+/// A new leaf has no subject and another serial number each time, so its names describe it.
+pub(super) fn rejection(refusal: Refusal, leaf: &CertificateDer<'static>) -> IssueError {
+    let names = Certificate::from_der(leaf.clone())
+        .map(|it| [it.uris, it.dns_names].concat().join(", "))
+        .unwrap_or_default();
+    match refusal.error {
+        ChainError::Names | ChainError::ExcludedName => IssueError::Forbidden(names),
+        error if refusal == Refusal::about(error, leaf) => {
+            IssueError::Rejected(Refusal { error, certificate: format!("for {names}") })
+        }
+        _ => IssueError::Rejected(refusal),
+    }
+}

@@ -1,0 +1,56 @@
+//! Checks and orders the certificates from which an authority is built.
+
+use time::OffsetDateTime;
+
+use super::CaMaterialError;
+use crate::bundle::RootBundle;
+use crate::certificate::Certificate;
+use crate::key::PrivateKey;
+use crate::profile;
+
+pub fn check_signer(
+    signer: &Certificate,
+    key: &PrivateKey,
+    now: OffsetDateTime,
+) -> Result<(), CaMaterialError> {
+    if signer.public_key_info != key.public_key_info() {
+        return Err(CaMaterialError::KeyMismatch);
+    }
+    if !signer.permissions.is_ca {
+        return Err(CaMaterialError::NotCa);
+    }
+    if !signer.permissions.can_sign_certificates {
+        return Err(CaMaterialError::NoCertSign);
+    }
+    if !signer.permissions.allows_mutual_tls {
+        return Err(CaMaterialError::NoMutualTls);
+    }
+    if signer.not_after < now {
+        return Err(CaMaterialError::Expired(signer.not_after));
+    }
+    if signer.not_before > now {
+        return Err(CaMaterialError::NotYetValid(signer.not_before));
+    }
+    if !profile::is_canonical_name(&signer.subject) {
+        return Err(CaMaterialError::SubjectNotCanonical);
+    }
+    Ok(())
+}
+
+/// Orders the signing certificate and its issuers up to the root, which is not included.
+pub fn order_chain(signer: &Certificate, mut pool: Vec<Certificate>, roots: &RootBundle) -> Vec<Certificate> {
+    let mut ordered = Vec::new();
+    let mut next = Some(signer.clone());
+    while let Some(link) = next {
+        // Also at an earlier version of a root.
+        if roots.contains(&link) || link.is_self_issued() && roots.has_key_of(&link) {
+            break;
+        }
+        pool.retain(|other| *other != link);
+        let issuer = pool.iter().position(|other| link.is_issued_by(other));
+        let above = if link.is_self_issued() { None } else { issuer.map(|at| pool.swap_remove(at)) };
+        ordered.push(link);
+        next = above;
+    }
+    ordered
+}
