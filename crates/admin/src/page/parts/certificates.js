@@ -30,7 +30,11 @@ export function certificateTable(certificates) {
 /** @param {Expiring[]} others CA certificates, CRLs and client certificates, by expiry */
 export function otherTable(others) {
   const head = headCells({ Left: "", Name: "", Object: "wide", Issuer: "wide", Use: "wide", Expires: "wide number" });
-  return h("table", { class: "certificates" }, rowGroup("CAs, CRLs and client certificates", head, others.map(otherRow)));
+  return h(
+    "table",
+    { class: "certificates" },
+    rowGroup("CAs, CRLs and client certificates", head, others.map(otherRow)),
+  );
 }
 
 /** @param {Expiring} other */
