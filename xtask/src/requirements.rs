@@ -62,6 +62,7 @@ pub struct Tool {
     pub requires: System,
 }
 
+pub const APPS: Tool = Tool { script: "e2e/tools/apps/build.sh", requires: MICROMAMBA };
 pub const CONFORMANCE_SUITE: Tool = Tool { script: "e2e/gatewayapi/build.sh", requires: GO };
 pub const CONTROL_PLANE: Tool = Tool { script: "e2e/tools/controlplane/build.sh", requires: GO };
 pub const H2SPEC: Tool = Tool { script: "e2e/tools/h2spec/build.sh", requires: GO };

@@ -96,6 +96,7 @@ fn ci() -> Plan {
         .then(test::on_a_fresh_machine("test --no-fail-fast"))
         .early()
         .then(test::left_out_by_cargo_test())
+        .then(e2e::apps())
         .then(e2e::gateway_api())
         .then(e2e::package())
         .then(bench::instructions())

@@ -2,7 +2,7 @@
 
 use crate::menu::Menu;
 use crate::plan::Plan;
-use crate::requirements::{CONTROL_PLANE, H2SPEC, HELM, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON, VAULT};
+use crate::requirements::{APPS, CONTROL_PLANE, H2SPEC, HELM, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON, VAULT};
 
 pub fn menu() -> Menu {
     let tool = |tool| Plan::default().tools(&[tool]);
@@ -17,6 +17,7 @@ pub fn menu() -> Menu {
             "the static program with profile-guided optimization",
             Plan::requiring(&[PYTHON]).line(".ci/build-pgo"),
         )
+        .choice("apps", "the applications and clients of `e2e apps`", tool(APPS))
         .choice(
             "controlplane",
             "etcd, kube-apiserver, kube-controller-manager and kubectl",

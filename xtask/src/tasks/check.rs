@@ -28,5 +28,6 @@ pub fn menu() -> Menu {
             "test programs in Go, Python, JavaScript and Java",
             Plan::requiring(&[GO, PYTHON, NODE, NPM, JAVA]).line("tests/clients/lint.sh"),
         )
+        .choice("apps", "the suite of real applications", Plan::requiring(&[PYTHON]).line("e2e/apps/lint.sh"))
         .choice("bench", "the benchmark harness", Plan::requiring(&[PYTHON]).line("bench/lint.sh"))
 }

@@ -3,7 +3,8 @@
 use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
-    CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DNSMASQ, DPKG, GIT, IP, JQ, OPENSSL, PODMAN, PYTHON, ROOT,
+    APPS, CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DNSMASQ, DPKG, GIT, IP, JQ, NGINX, OPENSSL, PODMAN, PYTHON,
+    ROOT,
 };
 
 pub fn menu() -> Menu {
@@ -14,6 +15,7 @@ pub fn menu() -> Menu {
         Plan::requiring(&[OPENSSL, CURL]).tools(&[CONTROL_PLANE]).line("e2e/tools/controlplane/start.sh");
     let build = Plan::of("cargo build --locked");
     Menu::new("e2e NAME [ARGUMENT…]")
+        .open_choice("apps", "real applications with their clients", build.clone().then(apps()))
         .open_choice(
             "gatewayapi",
             "the conformance suite of the Gateway API",
@@ -22,6 +24,11 @@ pub fn menu() -> Menu {
         .choice("image", "the container image, run as in Kubernetes; $IMAGE selects an existing one", image)
         .choice("package", "the contents of the Debian package", build.then(package()))
         .open_choice("controlplane", "run an API server for manual tests, until Ctrl-C", control_plane)
+}
+
+/// Tests the debug build that exists.
+pub fn apps() -> Plan {
+    Plan::requiring(&[ROOT, IP, OPENSSL]).tools(&[APPS, NGINX]).line("e2e/apps/run.sh")
 }
 
 /// Tests the debug build that exists.

@@ -1,0 +1,1 @@
+"""Processes, certificates and the proxies that the applications run behind."""
