@@ -198,10 +198,10 @@ fn only_the_modules_for_output_print() {
 #[test]
 fn every_setting_is_used() {
     let rule = |workspace: &Workspace| {
-        let users = workspace
-            .modules
-            .iter()
-            .filter(|(module, _)| !is_within(module, "settings") || *module == "settings::replacements");
+        let users = workspace.modules.iter().filter(|(module, _)| {
+            !is_within(module, "settings")
+                || matches!(module.as_str(), "settings::dialect" | "settings::replacements")
+        });
         let after_dots = users.flat_map(|(_, code)| code.split('.').skip(1));
         let fields: BTreeSet<_> = after_dots
             .filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next())

@@ -120,6 +120,36 @@ async fn an_upload_reaches_a_backend_that_responds_first() {
 }
 
 #[test]
+fn a_backend_that_ignores_the_expectation_gets_the_body() {
+    let backend = Backend::echo();
+    let gateway = Gateway::before(&backend);
+    let mut client = gateway.client();
+    for _ in 0..2 {
+        client.send("PUT / HTTP/1.1\r\nHost: a.example\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n");
+        assert_eq!(client.response().status, 100);
+        assert_eq!(client.ask("hello").text(), "hello");
+    }
+}
+
+/// As those of Python and Java do.
+#[test]
+fn a_client_that_reads_after_its_upload_gets_the_early_response() {
+    let (backend, body) = (refusing(), vec![0; 48 << 20]);
+    for (limit, status) in [("0", 401), ("1m", 413)] {
+        let gateway = Gateway::in_front_of(backend.address(), &[("proxy-body-size", limit)], &[]);
+        for mut client in [gateway.client(), gateway.tls_client("a.example")] {
+            let expect = "Expect: 100-continue\r\n";
+            client.send(format!(
+                "PUT / HTTP/1.1\r\nHost: a.example\r\n{expect}Content-Length: {}\r\n\r\n",
+                body.len()
+            ));
+            client.wire.send(&body).unwrap();
+            assert_eq!(client.responses().last().unwrap().status, status);
+        }
+    }
+}
+
+#[test]
 fn an_error_with_a_slow_body_avoids_the_upload() {
     let head = "HTTP/1.1 413 Content Too Large\r\nContent-Length: 3\r\n\r\n";
     let http1 = Backend::on_head(move |_, wire| {

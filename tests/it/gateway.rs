@@ -32,14 +32,15 @@ pub struct Setup {
     launcher: Launcher,
     files: usize,
     address: &'static str,
-    open_files: Option<u64>,
+    /// A command that starts the program.
+    wrapper: Option<Command>,
     standard_output: Option<Stdio>,
 }
 
 impl Setup {
     pub fn new() -> Self {
         let launcher = Launcher::new(Folder::new(SETTINGS));
-        Self { launcher, files: 0, address: "127.0.0.1", open_files: None, standard_output: None }
+        Self { launcher, files: 0, address: "127.0.0.1", wrapper: None, standard_output: None }
     }
 
     /// Value of `--manifests`. Default: `manifests` in the working directory.
@@ -60,7 +61,20 @@ impl Setup {
     }
 
     pub fn open_files(mut self, limit: u64) -> Self {
-        self.open_files = Some(limit);
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!(r#"ulimit -n {limit} && exec "$0" "$@""#), PROGRAM]);
+        self.wrapper = Some(shell);
+        self
+    }
+
+    /// Replaces `/etc/resolv.conf` for the gateway. Requires root.
+    pub fn resolver(mut self, configuration: &str) -> Self {
+        self.launcher.folder.write("resolv.conf", configuration);
+        let file = self.launcher.folder.path("resolv.conf");
+        let script = format!(r#"mount --bind '{}' /etc/resolv.conf && exec "$0" "$@""#, file.display());
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--mount", "sh", "-c", &script, PROGRAM]);
+        self.wrapper = Some(unshare);
         self
     }
 
@@ -104,12 +118,7 @@ impl Setup {
     }
 
     pub fn spawn(self) -> Gateway {
-        let program = self.open_files.map_or_else(portcullis, |limit| {
-            let mut shell = Command::new("sh");
-            shell.args(["-c", &format!(r#"ulimit -n {limit} && exec "$0" "$@""#), PROGRAM]);
-            shell
-        });
-        let mut command = self.launcher.command(program);
+        let mut command = self.launcher.command(self.wrapper.unwrap_or_else(portcullis));
         command.args(["--bind-address", self.address]);
         if let Some(out) = self.standard_output {
             command.stdout(out);

@@ -43,6 +43,12 @@ impl Network {
         network
     }
 
+    /// Drops all packets of a machine other than the first, as if it had lost its power.
+    pub fn unplug(&self, machine: &str) {
+        let number = 1 + self.machines.iter().position(|(name, _)| *name == machine).expect("a machine");
+        ip(&format!("-n {} link set port{number} nomaster", self.machines[0].1));
+    }
+
     /// Runs `task` on the machine. Sockets and processes created by it stay there.
     pub fn on<T: Send>(&self, machine: &str, task: impl FnOnce() -> T + Send) -> T {
         let (_, namespace) = self.machines.iter().find(|(name, _)| *name == machine).expect("a machine");

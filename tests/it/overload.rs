@@ -140,7 +140,7 @@ fn uploads_that_stall_after_their_admission_are_shed() {
     let (hung, healthy) = (hung(), Backend::echo());
     let url = format!("http://{}/", hung.local_addr().unwrap());
     let gateway =
-        setup(healthy.address(), &[("auth-url", &url)], &healthy).setting("memory-limit: 160m").start();
+        setup(healthy.address(), &[("auth-url", &url)], &healthy).setting("memory-limit: 80m").start();
     let mut idle = gateway.client();
     assert_eq!(idle.get("healthy.example", "/").status, 200);
     let before = used_mib(&gateway);
@@ -165,16 +165,15 @@ fn uploads_that_stall_after_their_admission_are_shed() {
 #[test]
 fn socket_buffers_of_slow_readers_count() {
     let (backend, healthy) = (pages(4 << 20), Backend::echo());
-    // An idle debug build takes about 90 MiB of this.
-    let gateway = setup(backend.address(), &[], &healthy).setting("memory-limit: 160m").start();
+    let gateway = setup(backend.address(), &[], &healthy).setting("memory-limit: 80m").start();
     let request = |_| {
         let mut client = TcpStream::connect(gateway.http).unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nHost: a.example\r\n\r\n").unwrap();
         client
     };
-    let _clients: Vec<_> = (0..200).map(request).collect();
+    let _clients: Vec<_> = (0..400).map(request).collect();
     eventually("shedding", || shed(&gateway, "connection_closed") + shed(&gateway, "request_refused") > 0);
-    eventually("less memory than the limit", || used_mib(&gateway) < 160);
+    eventually("less memory than the limit", || used_mib(&gateway) < 80);
     assert!(sample(&gateway, r#"portcullis_memory_used_bytes{part="sockets"}"#) > 4 << 20);
     assert_healthy(&gateway);
 }
@@ -209,7 +208,7 @@ fn encoders_have_a_total_without_a_memory_limit() {
     assert_eq!(response.field("content-encoding"), Some("br"));
 }
 
-/// Long polls, and the assets of a page for several browsers at once. The limit includes the size of a debug build.
+/// Long polls, and the assets of a page for several browsers at once.
 #[test]
 fn busy_ordinary_traffic_sheds_nothing() {
     let (backend, polled) = (pages(30_000), hung());
@@ -217,7 +216,7 @@ fn busy_ordinary_traffic_sheds_nothing() {
     let gateway = setup(backend.address(), &[], &backend)
         .service("polls", &[polled.local_addr().unwrap()])
         .ingress(&ingress.annotation("proxy-connect-timeout", "600"))
-        .setting("memory-limit: 384m")
+        .setting("memory-limit: 320m")
         .setting("use-gzip: true")
         .start();
     let poll = |_| {

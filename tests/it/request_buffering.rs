@@ -1,6 +1,7 @@
-//! Request bodies of unknown length that get a `Content-Length` (`proxy-request-buffering`).
+//! Request bodies that are read before a backend gets them, with a `Content-Length` (`proxy-request-buffering`).
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::client::Client;
@@ -20,7 +21,7 @@ fn accepting() -> Backend {
     Backend::answering("HTTP/1.1 204 No Content\r\n\r\n", After::KeepAlive)
 }
 
-fn pattern(length: usize) -> Vec<u8> {
+pub fn pattern(length: usize) -> Vec<u8> {
     (0..length).map(|at| (at % 251) as u8).collect()
 }
 
@@ -34,16 +35,22 @@ fn begin(gateway: &Gateway, host: &str, fields: &str, body: &[u8]) -> Client {
     client
 }
 
+fn begin_with_length(gateway: &Gateway, length: usize, fields: &str) -> Client {
+    let mut client = gateway.client();
+    client.send(format!("PUT / HTTP/1.1\r\nHost: {A}\r\nContent-Length: {length}\r\n{fields}\r\n"));
+    client
+}
+
 fn upload(gateway: &Gateway, host: &str, body: &[u8]) -> u16 {
     begin(gateway, host, "", body).ask("0\r\n\r\n").status
 }
 
 /// Bytes in the open files of the gateway that have no name and were in `folder`.
-fn spooled(gateway: &Gateway, folder: &tempfile::TempDir) -> u64 {
+pub fn spooled(gateway: &Gateway, folder: &tempfile::TempDir) -> u64 {
     let open = fs::read_dir(format!("/proc/{}/fd", gateway.processes()[1].as_raw_nonzero())).unwrap();
     let open = open.flatten().map(|entry| entry.path());
     let spooled = open.filter(|path| fs::read_link(path).is_ok_and(|it| it.starts_with(folder)));
-    spooled.filter_map(|path| fs::metadata(path).ok()).map(|it| it.len()).sum()
+    spooled.filter_map(|path| fs::metadata(path).ok()).map(|it| it.blocks() * 512).sum()
 }
 
 #[tokio::test]
@@ -64,6 +71,26 @@ async fn backends_get_the_length_and_the_bytes() {
     assert_eq!(client.ask("1\r\na\r\n0\r\nX-Trailer: 1\r\n\r\n").status, 204);
     let request = backend.requests().pop().unwrap();
     assert_eq!((request.field("expect"), &*request.body), (None, &b"a"[..]));
+}
+
+#[test]
+fn a_slow_upload_with_a_length_occupies_no_backend() {
+    let (backend, body) = (accepting(), pattern(500 * KIB));
+    let gateway = Gateway::in_front_of(backend.address(), &[ON], &[]);
+    let mut client = begin_with_length(&gateway, body.len(), "Expect: 100-continue\r\n");
+    assert_eq!(client.response().status, 100);
+    client.send(&body[..400 * KIB]);
+    assert_eq!((gateway.client().get(A, "/").status, backend.requests().len()), (204, 1));
+    assert_eq!(client.ask(&body[400 * KIB..]).status, 204);
+    assert!(backend.requests()[1].body == body && backend.connections() == 1);
+}
+
+#[test]
+fn without_a_folder_a_body_with_a_length_is_streamed() {
+    let (backend, body) = (accepting(), pattern(900 * KIB));
+    let gateway = Gateway::in_front_of(backend.address(), &[ON], &["request-buffer-dir: missing"]);
+    assert_eq!(begin_with_length(&gateway, body.len(), "").ask(&body).status, 204);
+    assert!(backend.only_request().body == body);
 }
 
 #[test]
@@ -139,17 +166,27 @@ fn the_sum_on_disk_is_bounded_and_namespaces_leave_room() {
         .manifest(site(A))
         .manifest(site("b.example").replace("namespace: default", "namespace: other"))
         .start();
-    assert_eq!(upload(&gateway, A, &pattern(1700 * KIB)), 413);
+    let large = pattern(5000 * KIB);
+    assert_eq!(upload(&gateway, A, &large), 204);
+    let request = backend.only_request();
+    assert!(
+        request.field("transfer-encoding").is_some() && request.body == large,
+        "it has outgrown the buffer"
+    );
     eventually("the file is closed", || spooled(&gateway, &folder) == 0);
 
     let mut stalled = begin(&gateway, A, "", &pattern(1590 * KIB));
     eventually("the upload is on disk", || spooled(&gateway, &folder) >= (1590 - 64) * KIB as u64);
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
-    assert_eq!(upload(&gateway, A, &pattern(300 * KIB)), 503);
+    let last = begin(&gateway, A, "", &pattern(100 * KIB));
+    eventually("the share is used up", || spooled(&gateway, &folder) >= 1600 * KIB as u64);
+    assert_eq!(upload(&gateway, A, &pattern(120 * KIB)), 503);
+    assert_eq!(begin_with_length(&gateway, 300 * KIB, "").ask(pattern(300 * KIB)).status, 204);
     assert_eq!(upload(&gateway, A, &pattern(64 * KIB)), 204);
     assert_eq!(upload(&gateway, "b.example", &pattern(200 * KIB)), 204);
-    assert_eq!(gateway.metric("portcullis_load_shed_total"), 2.0);
+    assert_eq!(gateway.metric("portcullis_load_shed_total"), 1.0);
 
+    drop(last);
     assert_eq!(stalled.ask("0\r\n\r\n").status, 204);
     eventually("the files are closed", || spooled(&gateway, &folder) == 0);
     assert_eq!(upload(&gateway, A, &pattern(1600 * KIB)), 204);

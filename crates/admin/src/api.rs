@@ -120,8 +120,13 @@ pub fn status(state: &AdminState, now: i64) -> String {
         routes: routes.filter(|route| matches!(route.share, Share::Main | Share::Weighted(0))).count(),
         certificates: served(&snapshot).len(),
         clusters: snapshot.clusters.0.len(),
-        endpoints: snapshot.clusters.0.values().map(|cluster| cluster.endpoints.len()).sum(),
-        endpoints_unhealthy: snapshot.clusters.0.values().map(|cluster| cluster.failing().count()).sum(),
+        endpoints: snapshot.clusters.0.values().map(|cluster| cluster.live().endpoints.len()).sum(),
+        endpoints_unhealthy: snapshot
+            .clusters
+            .0
+            .values()
+            .map(|cluster| cluster.live().failing().count())
+            .sum(),
         requests: state.workers.iter().map(|worker| worker.requests.get()).sum(),
         diagnostics: Counts { error, warning, info },
         policies: Summary::of(state),

@@ -348,7 +348,7 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
 
     out.family(&family::HOSTS).add(&[], served_hosts(snapshot).len());
     out.family(&family::CLUSTERS).add(&[], snapshot.clusters.0.len());
-    let endpoints: usize = snapshot.clusters.0.values().map(|cluster| cluster.endpoints.len()).sum();
+    let endpoints: usize = snapshot.clusters.0.values().map(|cluster| cluster.live().endpoints.len()).sum();
     out.family(&family::ENDPOINTS).add(&[], endpoints);
 }
 

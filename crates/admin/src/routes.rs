@@ -151,8 +151,9 @@ impl<'a> RouteJson<'a> {
             weight: served.weight,
             relayed: host.relays(served),
             access: Access::of(host, served).summary(),
-            endpoints: cluster.map_or(0, |cluster| cluster.endpoints.len()),
-            unhealthy: unhealthy.of(cluster, |cluster| cluster.failing().map(UnhealthyJson::new).collect()),
+            endpoints: cluster.map_or(0, |cluster| cluster.live().endpoints.len()),
+            unhealthy: unhealthy
+                .of(cluster, |cluster| cluster.live().failing().map(UnhealthyJson::new).collect()),
             unavailable,
             requests: classes().flatten().sum(),
             failed: classes().map(|[.., failed]| failed).sum(),
@@ -234,6 +235,7 @@ pub fn condition_names(conditions: &Conditions) -> Vec<String> {
 }
 
 pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Address> {
+    let cluster = &*cluster.live();
     let (starting, has_lost_zone) = (cluster.starting().collect::<HashSet<_>>(), cluster.has_lost_zone());
     let used = cluster.endpoints.iter().enumerate().map(|(at, endpoint)| {
         let failure = cluster.health(at).and_then(|health| health.failure());
@@ -286,6 +288,7 @@ impl EndpointCounts {
     ) -> Self {
         let mut counts = Self::default();
         for cluster in clusters {
+            let cluster = &*cluster.live();
             counts.ready += cluster.endpoints.len() - cluster.failing().count();
             counts.all += cluster.endpoints.len() + not_ready(cluster, configuration).count();
         }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::{KeyPair, KeyPairError};
 use portcullis_settings::Settings;
-use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_snapshot::hosts::{BackendProtocol, BackendTls};
 use portcullis_store::Store;
 use portcullis_store::objects::Secret;
@@ -75,7 +74,7 @@ pub(super) fn applies(backend: &BackendEffects) -> bool {
 /// no connections passed through may be without it.
 pub(super) fn has_tls_backend(set: &RouteSet, settings: &Settings) -> bool {
     set.host_effects.passthrough.is_some()
-        && settings.controller_class == NGINX_CONTROLLER
+        && settings.is_nginx()
         && (settings.enable_ssl_passthrough || set.effects.backend.protocol.is_none())
 }
 

@@ -77,7 +77,9 @@ pub(super) fn server(stated: &LoginServer, author: Author<'_>) -> Result<Server,
         (Some(Endpoint::Name { host, port }), Author::Tenant(settings)) => {
             guarded_endpoint(host, *port, settings)?
         }
-        (Some(Endpoint::Unix(_)), Author::Tenant(_)) => return Err(ExternalNameError::Local),
+        (Some(Endpoint::Resolved(_) | Endpoint::Unix(_)), Author::Tenant(_)) => {
+            return Err(ExternalNameError::Local);
+        }
     };
     Ok(match &stated.service {
         None => Server::Name(endpoint),

@@ -1,34 +1,57 @@
-//! The sizes of the buffers of one thread, which follow the memory that is left.
+//! The sizes of the buffers of one thread, which follow the memory that is left for each of its requests.
 
 use std::cell::Cell;
+use std::os::fd::AsRawFd;
+use std::time::Duration;
 
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
+use crate::send_queue::tcp_state;
+
 /// Unsent bytes at which a short send queue takes no more. Data that waits for its acknowledgement does not count, so
 /// this does not limit the throughput.
 const MAX_UNSENT: u32 = 128 << 10;
-/// Bytes per read while memory is scarce.
-const SMALL_READ: usize = 16 << 10;
+/// The range of [`Sizes::queue`], in bytes. At its end, the kernel sizes the receive queues.
+const MIN_QUEUE: u32 = 32 << 10;
+const MAX_QUEUE: u32 = 512 << 10;
+/// Up to this round trip, a short receive queue hardly slows a transfer.
+const NEAR: Duration = Duration::from_millis(5);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Sizes {
+    /// For each queue of a transfer, in bytes.
+    queue: u32,
+    are_small: bool,
+}
+
+const AMPLE: Sizes = Sizes { queue: MAX_QUEUE, are_small: false };
 
 thread_local! {
-    static ARE_SMALL: Cell<bool> = const { Cell::new(false) };
+    static SIZES: Cell<Sizes> = const { Cell::new(AMPLE) };
     static ARE_QUEUES_SHORT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether reads are small, and flow-control windows do not grow.
+/// Whether memory is scarce, so that flow-control windows do not grow.
 #[inline]
 pub fn are_small() -> bool {
-    ARE_SMALL.get()
+    SIZES.get().are_small
 }
 
-pub fn set_small(are_small: bool) {
-    ARE_SMALL.set(are_small);
+/// `queue` is what each queue of a transfer may hold, in bytes.
+#[inline]
+pub fn set_sizes(queue: usize, are_small: bool) {
+    let queue =
+        if are_small { MIN_QUEUE } else { queue.clamp(MIN_QUEUE as usize, MAX_QUEUE as usize) as u32 };
+    SIZES.set(Sizes { queue, are_small });
 }
 
 #[inline]
 pub fn read_size(usual: usize) -> usize {
-    if are_small() { usual.min(SMALL_READ) } else { usual }
+    match SIZES.get().queue {
+        MAX_QUEUE => usual,
+        queue => usual.min(queue as usize / 2),
+    }
 }
 
 /// Decides whether [`size_queue`] shortens the queues of new sockets.
@@ -38,12 +61,83 @@ pub fn set_short_queues(are_short: bool) {
 
 /// For each new connection. By default the kernel queues megabytes for a peer that does not read.
 pub fn size_queue(stream: &TcpStream) {
-    if ARE_QUEUES_SHORT.get() || are_small() {
+    if ARE_QUEUES_SHORT.get() || SIZES.get() != AMPLE {
         limit_unsent(stream);
     }
 }
 
 pub fn limit_unsent(stream: &TcpStream) {
     // Without the option, the queue is only longer.
-    let _ = SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT);
+    let _ = SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT.min(SIZES.get().queue));
+}
+
+/// The sizes that the queues of a socket have.
+#[derive(Clone, Copy)]
+pub struct Queues {
+    sizes: Sizes,
+    /// The kernel no longer sizes the receive queue, which cannot be undone.
+    is_capped: bool,
+}
+
+impl Default for Queues {
+    fn default() -> Self {
+        Self { sizes: AMPLE, is_capped: false }
+    }
+}
+
+impl Queues {
+    /// Applies the current sizes, during a long transfer. The receive queue for a distant peer is capped only while
+    /// memory is scarce, because it limits the throughput.
+    #[inline]
+    pub fn follow(&mut self, socket: Option<&TcpStream>) {
+        if let Some(socket) = socket.filter(|_| self.sizes != SIZES.get()) {
+            self.apply(socket, SIZES.get());
+        }
+    }
+
+    #[cold]
+    fn apply(&mut self, socket: &TcpStream, sizes: Sizes) {
+        self.sizes = sizes;
+        limit_unsent(socket);
+        let Some(state) = tcp_state(socket.as_raw_fd()) else { return };
+        let is_near = Duration::from_micros(state.tcpi_rtt.into()) < NEAR;
+        if self.is_capped || sizes.are_small || is_near && sizes != AMPLE {
+            // The kernel doubles it. With room for less than two segments, the sender would wait for delayed
+            // acknowledgements.
+            let size = sizes.queue.max(state.tcpi_snd_mss);
+            self.is_capped |= SockRef::from(socket).set_recv_buffer_size(size as usize).is_ok();
+        }
+    }
+
+    /// Whether a new connection would be faster.
+    #[inline]
+    pub fn are_outgrown(self) -> bool {
+        self.is_capped && SIZES.get() == AMPLE
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn queues_shrink_in_a_crowd_and_grow_after_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut queues = Queues::default();
+        let mut sizes_with = |queue, are_small| {
+            set_sizes(queue, are_small);
+            queues.follow(Some(&socket));
+            let socket = SockRef::from(&socket);
+            (socket.tcp_notsent_lowat().unwrap(), socket.recv_buffer_size().unwrap(), queues.are_outgrown())
+        };
+        assert!(matches!(sizes_with(usize::MAX, false), (0, _, false)));
+        let (unsent, capped, is_outgrown) = sizes_with(usize::MAX, true);
+        assert_eq!((unsent, read_size(1 << 20), is_outgrown), (MIN_QUEUE, 16 << 10, false));
+        let (unsent, relaxed, is_outgrown) = sizes_with(usize::MAX, false);
+        assert_eq!((unsent, read_size(1 << 20), is_outgrown), (MAX_UNSENT, 1 << 20, true));
+        assert!(capped <= 256 << 10 && capped < relaxed, "{capped} {relaxed}");
+    }
 }

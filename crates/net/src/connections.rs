@@ -113,7 +113,7 @@ impl Connections {
         self.open.borrow_mut().try_remove(key).is_some()
     }
 
-    /// All connections, sorted by rank. Takes a system call for each.
+    /// All connections; the first to close is last. Takes a system call for each.
     pub fn footprints(&self) -> Vec<(Footprint, Weak<OpenConnection>)> {
         let measure = |connection: &Rc<OpenConnection>| {
             let server = connection.server.borrow().as_ref().and_then(Weak::upgrade);
@@ -124,7 +124,7 @@ impl Connections {
             (footprint, Rc::downgrade(connection))
         };
         let mut all: Vec<_> = self.open.borrow().iter().map(|(_, connection)| measure(connection)).collect();
-        all.sort_by_key(|(footprint, _)| footprint.rank);
+        all.sort_by_key(|(footprint, _)| (footprint.is_stalled, footprint.rank));
         all
     }
 

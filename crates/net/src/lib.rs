@@ -11,10 +11,10 @@ pub mod drain;
 pub mod files;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
-pub mod handshakes;
 pub mod interfaces;
 pub mod limited;
 pub mod listen;
+pub mod liveness;
 pub mod mapped;
 pub mod memory;
 pub mod pace;

@@ -12,6 +12,8 @@ pub use self::others::OtherProcesses;
 
 /// Kernel structures of an open socket, in bytes.
 const SOCKET: u64 = 4096;
+/// The part of the program that must stay in memory under load, in bytes.
+const HOT_CODE: u64 = 16 << 20;
 
 /// Keeps its files open, because it must work when no descriptor is free. Without `/proc`, all results are 0.
 pub struct MemoryProbe {
@@ -27,8 +29,14 @@ impl MemoryProbe {
         Self { statm, status, sockstat }
     }
 
+    /// Without most pages of the program's file, which the kernel drops before it kills a process.
     pub fn resident(&self) -> u64 {
-        read(self.statm.as_ref(), |text| text.split(' ').nth(1)?.parse().ok()) * page_size()
+        read(self.statm.as_ref(), |text| {
+            let mut sizes =
+                text.split(' ').skip(1).map(|pages| Some(pages.parse::<u64>().ok()? * page_size()));
+            let (all, of_files) = (sizes.next()??, sizes.next()??);
+            Some(all.saturating_sub(of_files.saturating_sub(HOT_CODE)))
+        })
     }
 
     /// The sockets of this process. Takes one system call per descriptor.

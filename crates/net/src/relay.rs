@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use crate::buffers::Queues;
 use crate::deadlines::{Deadline, Deadlines};
 use crate::scratch::with_scratch;
 use crate::send_queue::{SendQueue, UNTRACKED, poll_emptied, time_left};
@@ -42,6 +43,8 @@ pub struct Relay<A, B> {
     pub b: B,
     a_to_b: Direction,
     b_to_a: Direction,
+    /// Of `a` and `b`.
+    queues: [Queues; 2],
     idle: Duration,
     silence: Deadline,
     closing: Stall,
@@ -61,6 +64,7 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
             b,
             a_to_b: Direction::new(first),
             b_to_a: Direction::new(second),
+            queues: Default::default(),
             idle,
             silence: deadlines.deadline(idle),
             closing: Stall::new(idle),
@@ -76,6 +80,10 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
         let b_to_a = self.b_to_a.poll(cx, &mut self.b, &mut self.a, self.a_to_b.state)?;
         if a_to_b.is_ready() && b_to_a.is_ready() {
             return self.poll_sent(cx).map(Ok);
+        }
+        if self.a_to_b.last_read.max(self.b_to_a.last_read) >= BULK {
+            self.queues[0].follow(self.a.socket());
+            self.queues[1].follow(self.b.socket());
         }
         if self.passed() != before {
             self.silence.reset(self.idle);

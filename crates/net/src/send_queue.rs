@@ -89,6 +89,11 @@ pub(crate) fn quiet_time(socket: RawFd) -> Option<Duration> {
 }
 
 fn tcp_info(socket: RawFd) -> Option<libc::tcp_info> {
+    // Sandboxed kernels leave these fields empty, which must not disable the timeout.
+    tcp_state(socket).filter(|info| (info.tcpi_last_data_sent, info.tcpi_last_data_recv) != (0, 0))
+}
+
+pub(crate) fn tcp_state(socket: RawFd) -> Option<libc::tcp_info> {
     let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
     // SAFETY: `tcp_info` consists of integers, and the kernel writes at most `length` bytes to it.
     #[allow(unsafe_code)]
@@ -98,8 +103,7 @@ fn tcp_info(socket: RawFd) -> Option<libc::tcp_info> {
             libc::getsockopt(socket, libc::SOL_TCP, libc::TCP_INFO, (&raw mut info).cast(), &mut length);
         (info, result)
     };
-    // Sandboxed kernels leave these fields empty, which must not disable the timeout.
-    (result == 0 && (info.tcpi_last_data_sent, info.tcpi_last_data_recv) != (0, 0)).then_some(info)
+    (result == 0).then_some(info)
 }
 
 /// Ready with `true` when `queued`, a length of `queue`, is 0, and with `false` when it has stopped shrinking.

@@ -3,6 +3,7 @@
 
 pub mod body_error;
 pub mod budgets;
+pub mod buffered;
 pub mod chunked;
 pub mod field_case;
 pub mod field_line;
@@ -19,6 +20,7 @@ pub mod own_cookies;
 pub mod password_cache;
 pub mod providers;
 pub mod record;
+pub mod sloppy;
 pub mod spool;
 pub mod trace;
 pub mod worker_state;

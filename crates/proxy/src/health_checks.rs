@@ -1,7 +1,7 @@
 //! Active health checks, for sources that do not report the readiness of endpoints.
 //!
 //! [`run`] follows the snapshots. Each endpoint of a cluster with a [`HealthCheck`] has a task that sends requests and
-//! updates the [`EndpointHealth`] that workers read.
+//! updates the [`EndpointHealth`] that workers read. A cluster with a name has one that does the same for its addresses.
 
 use std::collections::HashMap;
 use std::io;
@@ -13,12 +13,11 @@ use bytes::Bytes;
 use http::header::{CONNECTION, HOST, USER_AGENT};
 use http::{Request, StatusCode};
 use http_body_util::Full;
+use portcullis_base::causes::with_causes;
 use portcullis_base::clock;
-use portcullis_base::counter::Counter;
 use portcullis_base::http_exchange::{self, ExchangeError};
-use portcullis_base::outgoing::lookup;
 use portcullis_net::connect::connect_unix;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::endpoint_health::{EndpointHealth, HealthCheck};
 use portcullis_snapshot::shared::Shared;
 use portcullis_tls::client::{Alpn, ClientTls, ClientTlsError};
@@ -26,6 +25,8 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{sleep, timeout};
+
+use crate::upstream::resolver::Resolver;
 
 /// Consecutive failed checks after which an endpoint is unhealthy.
 const FAILURES: u32 = 3;
@@ -40,6 +41,8 @@ const MAX_CHECKS: usize = 64;
 enum CheckError {
     #[error("cannot connect: {0}")]
     Connect(#[from] io::Error),
+    #[error("cannot resolve the name: {0}")]
+    Name(String),
     #[error("TLS: {0}")]
     Tls(#[from] ClientTlsError),
     #[error("TLS to a Unix socket is not supported")]
@@ -53,18 +56,21 @@ enum CheckError {
 }
 
 struct Checked {
-    backend: Arc<ClusterKey>,
+    cluster: Arc<Cluster>,
     endpoint: Arc<Endpoint>,
     health: Arc<EndpointHealth>,
-    failures: Arc<Counter>,
     check: Arc<HealthCheck>,
+}
+
+/// Shared by all checks.
+struct Checker {
+    places: Semaphore,
+    resolver: Resolver,
 }
 
 /// Stops the checks on drop.
 struct Running {
-    check: Arc<HealthCheck>,
-    /// Keeps the address unique, which identifies the endpoint.
-    health: Arc<EndpointHealth>,
+    checked: Rc<Checked>,
     task: AbortHandle,
 }
 
@@ -77,10 +83,10 @@ impl Drop for Running {
 /// Checks the endpoints in the current snapshot until `shared` is dropped.
 pub async fn run(shared: Shared) {
     let mut published = shared.published();
-    let places = Rc::new(Semaphore::new(MAX_CHECKS));
+    let checker = Rc::new(Checker { places: Semaphore::new(MAX_CHECKS), resolver: Resolver::default() });
     let mut running = HashMap::new();
     loop {
-        running = follow(&shared.load().clusters, running, &places);
+        running = follow(shared.load().clusters.0.values(), running, &checker);
         if published.changed().await.is_err() {
             return;
         }
@@ -88,25 +94,36 @@ pub async fn run(shared: Shared) {
     }
 }
 
-/// Starts and stops checks. Unchanged ones continue.
-fn follow(
-    clusters: &ClusterMap,
+/// Starts and stops checks, which the address of their health identifies. Unchanged ones continue.
+fn follow<'a>(
+    clusters: impl IntoIterator<Item = &'a Arc<Cluster>>,
     mut running: HashMap<usize, Running>,
-    places: &Rc<Semaphore>,
+    checker: &Rc<Checker>,
 ) -> HashMap<usize, Running> {
     let mut wanted = HashMap::new();
-    for checked in clusters.0.values().flat_map(checked) {
+    for checked in clusters.into_iter().flat_map(checked).map(Rc::new) {
         let identity = Arc::as_ptr(&checked.health).addr();
-        let goes_on = running.remove(&identity).filter(|running| running.check == checked.check);
+        let goes_on = running.remove(&identity).filter(|Running { checked: old, .. }| {
+            // The addresses of a name get the options of the cluster that resolves it.
+            old.check == checked.check && old.cluster.balancing == checked.cluster.balancing
+        });
         let start = || {
-            let (check, health) = (checked.check.clone(), checked.health.clone());
-            Running { check, health, task: spawn_local(checked.watch(places.clone())).abort_handle() }
+            let (own, checker) = (checked.clone(), checker.clone());
+            let task = match checked.cluster.name() {
+                Some(_) => spawn_local(own.watch_name(checker)),
+                None => spawn_local(own.watch(checker)),
+            };
+            Running { checked, task: task.abort_handle() }
         };
         wanted.insert(identity, goes_on.unwrap_or_else(start));
     }
-    for ended in running.into_values() {
+    for Running { checked, .. } in running.values() {
         // Without checks, the endpoint could not recover.
-        ended.health.check_passed();
+        checked.health.check_passed();
+        if checked.cluster.name().is_some() {
+            let addresses = checked.cluster.live();
+            (0..).map_while(|at| addresses.health(at)).for_each(|health| _ = health.check_passed());
+        }
     }
     wanted
 }
@@ -117,24 +134,37 @@ fn checked(cluster: &Arc<Cluster>) -> impl Iterator<Item = Checked> {
     });
     endpoints.filter_map(|(check, at, endpoint)| {
         Some(Checked {
-            backend: cluster.key.clone(),
+            cluster: cluster.clone(),
             endpoint: endpoint.clone(),
             health: cluster.health(at)?.clone(),
-            failures: cluster.failures.clone(),
             check: check.clone(),
         })
     })
 }
 
 impl Checked {
-    async fn watch(self, places: Rc<Semaphore>) {
+    async fn watch_name(self: Rc<Self>, checker: Rc<Checker>) {
+        let mut running = HashMap::new();
+        loop {
+            let addresses =
+                checker.resolver.resolve(&self.cluster).await.map_err(|error| with_causes(&error.into()));
+            match &addresses {
+                Ok(_) => self.passed(),
+                Err(error) => self.failed(&CheckError::Name(error.clone())),
+            }
+            running = follow(&addresses, running, &checker);
+            sleep(self.check.interval).await;
+        }
+    }
+
+    async fn watch(self: Rc<Self>, checker: Rc<Checker>) {
         // Spreads the checks of endpoints that start together.
         sleep(self.check.interval.min(SETTLE).mul_f64(fastrand::f64())).await;
         let mut failed = 0;
         loop {
             let outcome = {
                 // The semaphore is never closed.
-                let _place = places.acquire().await;
+                let _place = checker.places.acquire().await;
                 timeout(TIMEOUT, self.check()).await.unwrap_or(Err(CheckError::Timeout))
             };
             match outcome {
@@ -155,34 +185,34 @@ impl Checked {
 
     fn passed(&self) {
         if self.health.check_passed() {
-            tracing::info!(backend = %self.backend, endpoint = %self.endpoint, "endpoint is healthy again");
+            tracing::info!(backend = %self.cluster.key, endpoint = %self.endpoint, "endpoint is healthy again");
         }
     }
 
     fn failed(&self, error: &CheckError) {
         if self.health.check_failed(clock::now()) {
-            self.failures.add_one();
-            let (backend, endpoint) = (&self.backend, &self.endpoint);
+            self.cluster.failures.add_one();
+            let (backend, endpoint) = (&self.cluster.key, &self.endpoint);
             tracing::warn!(%backend, %endpoint, %error, "endpoint is unhealthy");
         }
     }
 
     async fn check(&self) -> Result<(), CheckError> {
         let status = match &*self.endpoint {
-            Endpoint::Address(address) => self.over_tcp(TcpStream::connect(address).await?).await?,
-            Endpoint::Name { host, port } => {
-                self.over_tcp(TcpStream::connect(&*lookup::addresses(host, *port).await?).await?).await?
-            }
             Endpoint::Unix(_) if self.check.tls => return Err(CheckError::TlsToSocket),
             Endpoint::Unix(path) => {
                 http_exchange::status(connect_unix(path).await?, self.request("localhost")?).await?
             }
+            other => self.over_tcp(TcpStream::connect(&*Vec::from_iter(other.addresses())).await?).await?,
         };
         if status.is_success() || status.is_redirection() { Ok(()) } else { Err(CheckError::Status(status)) }
     }
 
     async fn over_tcp(&self, tcp: TcpStream) -> Result<StatusCode, CheckError> {
-        let request = self.request(&self.endpoint.to_string())?;
+        let request = match &*self.endpoint {
+            Endpoint::Resolved(resolved) => self.request(&resolved.name().to_string())?,
+            other => self.request(&other.to_string())?,
+        };
         if !self.check.tls {
             return Ok(http_exchange::status(tcp, request).await?);
         }

@@ -4,11 +4,13 @@
 //! Each worker has one [`Upstream`]. Invariant: a request that a backend may have processed is sent again only if its
 //! method is idempotent or the [retry policy](retries) is configured to do so.
 
+mod addresses;
 pub mod admission;
 pub mod body;
 pub mod bound;
 pub mod choice;
 mod connect;
+mod dns;
 pub mod error;
 mod head;
 mod http1;
@@ -38,7 +40,7 @@ pub mod upload_body;
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::mem;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::pin::pin;
 use std::ptr;
 use std::rc::{Rc, Weak};
@@ -53,7 +55,10 @@ use portcullis_base::message::RequestParts;
 use portcullis_base::message::{Request, Response};
 use portcullis_base::names::canonical_host;
 use portcullis_net::deadlines::{Deadlines, Tick};
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_net::liveness::Probe;
+use portcullis_net::relay::RelayStream;
+use portcullis_snapshot::clusters::resolution::LiveCluster;
+use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::hosts::{BackendProtocol, RoutePolicy};
 use portcullis_snapshot::retries::AttemptRules;
 use portcullis_telemetry::route_stats::RouteStats;
@@ -62,6 +67,7 @@ use portcullis_tls::hbone_client::Via;
 use portcullis_tls::own_identity::OwnIdentity;
 use portcullis_tls::spiffe::SpiffeId;
 
+use self::addresses::FindCluster;
 use self::body::ResponseBody;
 use self::bound::{Binding, BoundConnections};
 use self::choice::outcome::{RequestTimeout, Waiting};
@@ -78,7 +84,7 @@ use self::replay::{AttemptBody, Replay};
 use self::resolver::ApiServerAddresses;
 use self::retries::{Failure, Retries};
 use self::stream::BackendStream;
-use self::timer::Timeouts;
+use self::timer::{Patience, Timeouts};
 use self::upload_body::UploadBody;
 use super::exchange::headers::X_ACCEL_REDIRECT;
 use super::exchange::headers::client_fields::ClientFields;
@@ -114,12 +120,14 @@ struct Attempt<'a> {
     policy: &'a RoutePolicy,
     /// For an idle HTTP/1.1 connection. `None` requires a new one.
     check: Option<IdleCheck>,
+    patience: Patience<'a>,
 }
 
 /// Connections of a worker to all backends.
 pub struct Upstream {
     deadlines: Deadlines,
     connector: Connector,
+    find_cluster: Box<FindCluster>,
     pools: Pools,
     /// The pools of logins, to sweep them.
     bound: RefCell<Vec<Weak<Pools>>>,
@@ -136,6 +144,7 @@ impl Upstream {
     pub fn new(limits: PoolLimits, tls: ClientTls, deadlines: Deadlines) -> Self {
         Self {
             connector: Connector::new(deadlines.clone()),
+            find_cluster: Box::new(|_| None),
             pools: Pools::shared(limits, &deadlines),
             bound: RefCell::default(),
             max_idle: usize::MAX,
@@ -156,8 +165,14 @@ impl Upstream {
     /// Prevents ExternalName Services from resolving to addresses to which policies can apply.
     #[must_use]
     pub fn protecting_addresses(mut self, is_protected: impl Fn(IpAddr) -> bool + 'static) -> Self {
-        self.connector.protect_addresses(Box::new(is_protected));
+        self.connector.resolver.is_protected = Rc::new(is_protected);
         self
+    }
+
+    /// Lets retries use the endpoints of the newest snapshot.
+    #[must_use]
+    pub fn following(self, find: impl Fn(&ClusterKey) -> Option<Arc<Cluster>> + 'static) -> Self {
+        Self { find_cluster: Box::new(find), ..self }
     }
 
     /// With the addresses of an API server, the address rule applies to the names of tenants.
@@ -169,8 +184,7 @@ impl Upstream {
 
     /// The next [`Self::sweep`] closes idle connections above the new limits.
     pub fn set_limits(&self, limits: PoolLimits) {
-        self.pools.http1.set_limits(limits);
-        self.pools.http2.set_idle_timeout(limits.idle_timeout);
+        self.pools.set_limits(limits);
     }
 
     /// Takes `request`, sends it to an endpoint of `backend` and waits for the response head. `admit` is called for each
@@ -196,27 +210,41 @@ impl Upstream {
         if parts.method == Method::CONNECT {
             return Err(FailureReason::Method.into());
         }
-        let RoutePolicy { persistence, keeps_case, .. } = *backend.policy;
-        let head = OutgoingHead { parts: &parts, client_fields, interim, persistence, keeps_case };
-        let SelectedBackend { cluster, policy, preference, stats } = backend;
-        let binding = Binding::of(head, bound, cluster, preference);
+        let RoutePolicy { persistence, keeps_case, is_tolerant, .. } = *backend.policy;
+        let head =
+            OutgoingHead { parts: &parts, client_fields, interim, persistence, keeps_case, is_tolerant };
+        let SelectedBackend { cluster: configured, policy, preference, stats } = backend;
+        let mut live = match configured.name() {
+            None => LiveCluster::Configured(configured),
+            Some(_) => Box::pin(self.live(configured, policy.connect_timeout, admit)).await?,
+        };
+        let binding = Binding::of(head, bound, configured, preference);
         let preference = binding.as_ref().map_or(preference, |binding| binding.preference());
         let mut tried = Attempts::default();
         let started = self.deadlines.now();
         let mut check = Some(idle_check(&parts.method, &body));
         let body = Replay::new(body);
         loop {
+            let cluster = &*live;
             let Some(mut choice) = tried.next(cluster, preference) else {
                 return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
             };
             choice.stats = stats;
             let endpoint = choice.endpoint;
             let transport = admit(endpoint)?;
+            self.connector.check(endpoint)?;
             let key = self.key(endpoint, transport, policy, head);
             let of_login = binding.as_ref().and_then(|binding| binding.pools(&key, || self.bound_pools()));
             let pools = of_login.as_deref().unwrap_or(&self.pools);
-            let attempt = Attempt { pools, key: &key, choice: &choice, policy, check };
-            let delay = {
+            let may_move = &|| {
+                parts.method.is_idempotent()
+                    && body.is_possible()
+                    && self.without(configured, endpoint).is_some()
+            };
+            let timeouts = Timeouts { send: policy.send_timeout, read: policy.read_timeout };
+            let patience = Patience { timeouts, health: choice.health(), may_move };
+            let attempt = Attempt { pools, key: &key, choice: &choice, policy, check, patience };
+            let (delay, newer) = {
                 let waiting = Waiting::start(&choice, &self.deadlines);
                 let outcome = match (retries.rule, key.protocol) {
                     (None, PoolProtocol::Http1) => self.send_http1(&attempt, head, body.start()).await,
@@ -245,8 +273,14 @@ impl Upstream {
                         Failure::Error(error)
                     }
                 };
+                if configured.name().is_some() && outcome.as_ref().is_err_and(UpstreamError::is_unreachable) {
+                    // The name may have moved. Otherwise the first error stands.
+                    let _ = Box::pin(self.connector.resolver.resolve(configured)).await;
+                }
                 let elapsed = self.deadlines.now().since(started);
-                let Some(delay) = retries.plan(failure, &parts.method, cluster, &mut tried, elapsed) else {
+                let newer = self.without(configured, endpoint).inspect(|_| tried.forget_endpoints());
+                let next = newer.as_deref().unwrap_or(cluster);
+                let Some(delay) = retries.plan(failure, &parts.method, next, &mut tried, elapsed) else {
                     return outcome;
                 };
                 if !body.is_possible() {
@@ -259,43 +293,15 @@ impl Upstream {
                 if let Ok(response) = outcome {
                     response.into_body().discard(&self.deadlines);
                 }
-                delay
+                (delay, newer)
             };
+            if let Some(newer) = newer {
+                live = LiveCluster::Newer(newer);
+            }
             if !delay.is_zero() {
                 Box::pin(tokio::time::sleep(delay)).await;
             }
         }
-    }
-
-    /// All addresses of `endpoint`, including those to which no connection may be opened.
-    pub async fn look_up(
-        &self,
-        endpoint: &Endpoint,
-        namespace: &Arc<str>,
-        timeout: Duration,
-    ) -> Result<Rc<[SocketAddr]>, UpstreamError> {
-        match endpoint {
-            Endpoint::Address(address) => Ok([*address].into()),
-            Endpoint::Unix(_) => Ok([].into()),
-            Endpoint::Name { host, port } => {
-                let host = host.clone().of_operator();
-                let found =
-                    self.deadlines.timeout(timeout, self.connector.resolver.resolve(&host, *port, namespace));
-                found.await.unwrap_or_else(|_| Err(connect_timeout()))
-            }
-        }
-    }
-
-    /// The addresses of a tenant's `host` that the gateway may connect to for itself. `None` outside a cluster, where
-    /// the author of a URL owns the machine.
-    pub async fn permitted_addresses(
-        &self,
-        host: &str,
-        port: u16,
-        namespace: &Arc<str>,
-    ) -> Option<Result<Vec<SocketAddr>, UpstreamError>> {
-        self.connector.resolver.api_server.as_ref()?;
-        Some(self.connector.unprotected_addresses(&host.into(), port, namespace).await)
     }
 
     /// Closes connections that were idle for too long. Must be called about every second.
@@ -353,18 +359,17 @@ impl Upstream {
         head: OutgoingHead<'_>,
         body: AttemptBody<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        let &Attempt { pools, key, choice, policy, check } = attempt;
+        let &Attempt { pools, key, choice, policy, check, .. } = attempt;
         let stack = pools.http1.stack(key);
         let idle = check.and_then(|check| stack.take(check)).filter(|idle| {
             // A new connection would lack the login of a bound one.
-            let is_congested = idle.stream.is_congested() && ptr::eq(pools, &self.pools);
-            !is_congested && self.connector.may_use(&key.endpoint, || idle.peer())
+            !(idle.stream.is_congested() && ptr::eq(pools, &self.pools))
         });
         let connection = match idle {
             Some(connection) => connection,
             None => Box::pin(self.connect(key, choice, policy)).await?,
         };
-        http1::send(connection, stack, head, body, timeouts(policy), &self.deadlines).await
+        http1::send(connection, stack, head, body, &attempt.patience, &self.deadlines).await
     }
 
     async fn send_http2<B: UploadBody>(
@@ -387,31 +392,25 @@ impl Upstream {
             None => UploadSize::Unknown,
         };
         let size = http2::HeadSize::of(head.parts);
-        let may_use = |open: &SharedConnection| {
-            size.is_safe(open.max_header_list()) && self.connector.may_use(&key.endpoint, || open.peer())
-        };
+        let may_use = |open: &SharedConnection| size.is_safe(open.max_header_list());
         let connect = async || {
             let dial = choice.dial(&self.deadlines, policy.connect_timeout);
-            dial.conclude(self.connect_http2(key, choice.namespace()).await)
+            dial.conclude(self.connect_http2(key).await)
         };
         let lease = pools.http2.lease(key, upload, policy.connect_timeout, may_use, connect).await?;
         let scheme = if key.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-        let outcome = http2::send(lease, head, scheme, body, timeouts(policy)).await;
+        let outcome = http2::send(lease, head, scheme, body, &attempt.patience).await;
         if outcome.as_ref().is_err_and(UpstreamError::has_closed_connection) {
             pools.http2.isolate(key);
         }
         outcome
     }
 
-    async fn connect_http2(
-        &self,
-        key: &PoolKey,
-        namespace: &Arc<str>,
-    ) -> Result<Rc<SharedConnection>, UpstreamError> {
-        let stream = self.dial(key, namespace).await?;
-        let peer = stream.peer();
+    async fn connect_http2(&self, key: &PoolKey) -> Result<Rc<SharedConnection>, UpstreamError> {
+        let stream = self.dial(key).await?;
+        let probe = stream.socket().map(Probe::of);
         let connection =
-            SharedConnection::establish(stream, peer, http2::STREAM_WINDOW, &self.deadlines).await;
+            SharedConnection::establish(stream, probe, http2::STREAM_WINDOW, &self.deadlines).await;
         connection
             .map_err(|error| UpstreamError::new(FailureReason::Http2).caused_by(error).retry(Retry::Safe))
     }
@@ -423,7 +422,7 @@ impl Upstream {
         policy: &RoutePolicy,
     ) -> Result<Box<UpstreamConnection>, UpstreamError> {
         let stream = self.open(key, choice, policy.connect_timeout).await?;
-        Ok(Box::new(UpstreamConnection::new(stream)))
+        Ok(Box::new(UpstreamConnection::new(stream, self.deadlines.now())))
     }
 
     async fn open(
@@ -434,7 +433,7 @@ impl Upstream {
     ) -> Result<BackendStream, UpstreamError> {
         let connect = async {
             let dial = choice.dial(&self.deadlines, timeout);
-            dial.conclude(self.dial(key, choice.namespace()).await)
+            dial.conclude(self.dial(key).await)
         };
         let stream = self.deadlines.timeout(timeout, connect).await;
         stream.unwrap_or_else(|_| Err(connect_timeout()))
@@ -484,8 +483,4 @@ fn server_name(parts: &RequestParts) -> Box<str> {
     let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let host = host.or_else(|| parts.uri.authority().map(|authority| authority.as_str())).unwrap_or("");
     canonical_host(host).map_or_else(|_| host.into(), |name| name.into())
-}
-
-fn timeouts(policy: &RoutePolicy) -> Timeouts {
-    Timeouts { send: policy.send_timeout, read: policy.read_timeout }
 }

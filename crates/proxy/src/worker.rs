@@ -22,7 +22,6 @@ use std::sync::Arc;
 use portcullis_net::deadlines::{Deadlines, TICK};
 use portcullis_net::drain::Drain;
 use portcullis_net::files::WorkerFiles;
-use portcullis_net::handshakes::Handshakes;
 use portcullis_net::pace::Pace;
 use portcullis_snapshot::shared::Shared;
 use portcullis_telemetry::access_log::AccessLog;
@@ -91,8 +90,8 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
         parts;
     let deadlines = Deadlines::new();
     let snapshot = shared.load();
-    // Called after each DNS lookup, which is rare. Loads the snapshot instead of keeping it.
-    let newest = shared.clone();
+    // Called only for names and retries, also while the worker reads its own snapshot.
+    let (newest, backends) = (shared.clone(), shared.clone());
     let is_protected = move |address| {
         let snapshot = newest.load();
         snapshot.workloads.may_guard(address, &snapshot.settings.mesh_root_namespace)
@@ -102,7 +101,8 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
         .with_max_idle(files.idle)
         .with_mesh(mesh_tls)
         .in_cluster(api_server)
-        .protecting_addresses(is_protected);
+        .protecting_addresses(is_protected)
+        .following(move |key| backends.load().clusters.get(key).cloned());
     let state = WorkerState::new(shared.reader(), deadlines.clone(), journal);
     state.budgets.set_files(files);
     let worker = Rc::new(Worker {
@@ -116,7 +116,6 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
             spool,
         ),
         state,
-        handshakes: Handshakes::default(),
         pace: Pace::default(),
         drain: Drain::default(),
     });

@@ -5,6 +5,7 @@
 
 mod check;
 pub mod choices;
+pub mod dialect;
 #[cfg(test)]
 mod docs;
 pub mod field;

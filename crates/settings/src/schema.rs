@@ -345,7 +345,7 @@ settings! {
     /// Timeout for TLS handshakes.
     tls_handshake_timeout: Duration = seconds(10),
         Dynamic, Time, "5s";
-    /// Maximum number of concurrent TLS handshakes per worker. If it is exceeded, the oldest one is aborted.
+    /// Concurrent TLS handshakes per worker. [Beyond it](limits.md#handshakes), new clients wait if memory is scarce.
     max_handshakes: usize = 512,
         Dynamic, Count("handshakes per worker"), "2048";
     /// Fetches and staples OCSP responses. `false` also disables the checks with CRLs and ARI.
@@ -649,6 +649,10 @@ settings! {
     /// Timeout for idle client connections. 0 closes them after each response.
     keep_alive: Duration = seconds(75),
         Dynamic, Time, "30s";
+    /// Requests after which a client connection is closed in order, so that clients behind a TCP load balancer find new
+    /// replicas. Without a value, it is 1000 with the controller class of ingress-nginx, and otherwise unlimited.
+    keep_alive_requests: Option<u32> = None,
+        Dynamic, Count("requests"), "10000";
     /// Timeout for receiving the request headers.
     client_header_timeout: Duration = seconds(10),
         Dynamic, Time, "60s";
@@ -664,22 +668,32 @@ settings! {
     /// Maximum size of a request body. 0 means no limit.
     proxy_body_size: Option<u64> = Some(MIB),
         Dynamic, Bytes, "8m";
-    /// `on` [buffers request bodies](backends.md#request-buffering) of unknown length, so that backends get a
-    /// `Content-Length`, unless an Ingress sets the annotation. Without a value, it is `on` with the controller class of
+    /// `on` [buffers request bodies](backends.md#request-buffering), so that slow clients occupy no backend and each
+    /// body has a `Content-Length`, unless an Ingress sets the annotation. Without a value, it is `on` with the controller class of
     /// ingress-nginx, and otherwise `off`.
     proxy_request_buffering: Option<OnOff> = None,
         Dynamic, None, "off";
-    /// Folder for buffered request bodies above 64 KiB. Without it, `$TMPDIR` or `/tmp` is used.
+    /// `on` [buffers responses](backends.md#response-buffering) for slow clients, unless an Ingress sets the annotation.
+    proxy_buffering: OnOff = OnOff(false),
+        Dynamic, None, "on";
+    /// Size of the file for one buffered response, unless an Ingress sets the annotation. 0 buffers only in memory.
+    proxy_max_temp_file_size: u64 = 1024 * MIB,
+        Dynamic, Bytes, "64m";
+    /// Folder for buffered bodies above 64 KiB. Without it, `$TMPDIR` or `/tmp` is used.
     request_buffer_dir: Option<PathBuf> = None,
         Dynamic, None, "/var/cache/portcullis";
-    /// Total size of the buffered request bodies in `request-buffer-dir`. One namespace can use 80 % of it.
+    /// Total size of the buffered bodies in `request-buffer-dir`. One namespace can use 80 % of it, and responses half.
     request_buffer_limit: u64 = 1024 * MIB,
         Dynamic, Bytes, "8g";
     /// Keeps the [case of header names](http.md#case-of-header-names) over HTTP/1, for clients and backends that
     /// depend on it. Otherwise they are sent in lower case.
     preserve_header_case: bool = false,
         Dynamic, None, "true";
-    /// Forwards request headers with underscores in their names.
+    /// `on` [accepts invalid messages and unusual paths](http.md#tolerant-http) that have only one meaning. Without a
+    /// value, it is `on` with the controller class of ingress-nginx, except for routes of the Gateway API.
+    tolerant_http: Option<OnOff> = None,
+        Dynamic, None, "on";
+    /// Forwards request headers with underscores in their names. Those of calls to gRPC backends are always forwarded.
     enable_underscores_in_headers: bool = false,
         Dynamic, None, "true";
     /// Adds an `X-Request-ID` to requests without one. IDs from clients are kept if they have at most 128 characters,
@@ -945,6 +959,14 @@ settings! {
     /// How long idle connections to endpoints are kept.
     upstream_keepalive_timeout: Duration = seconds(60),
         Dynamic, Time, "30s";
+    /// Requests after which a connection to an endpoint is replaced, so that new pods behind a cluster IP get requests.
+    /// Without a value, it is 10000 with the controller class of ingress-nginx, and otherwise unlimited.
+    upstream_keepalive_requests: Option<u32> = None,
+        Dynamic, Count("requests"), "1000";
+    /// Age at which a connection to an endpoint gets no new request. Without a value, it is one hour with the controller
+    /// class of ingress-nginx, and otherwise unlimited.
+    upstream_keepalive_time: Option<Duration> = None,
+        Dynamic, Time, "10m";
 }
 
 #[cfg(test)]

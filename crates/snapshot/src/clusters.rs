@@ -2,6 +2,7 @@
 
 pub mod balancing;
 pub mod outcomes;
+pub mod resolution;
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -16,6 +17,7 @@ use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_base::shared_map::SharedMap;
 
 use self::balancing::Balancing;
+use self::resolution::{Resolution, ResolvedAddress};
 use super::endpoint_health::{EndpointHealth, Failure, HealthCheck, Moment, SavedHealth};
 use super::endpoint_host::EndpointHost;
 
@@ -109,6 +111,8 @@ pub struct Cluster {
     pub balancing: Balancing,
     /// `None` without active health checks.
     pub check: Option<Arc<HealthCheck>>,
+    /// Set if the only endpoint is a name.
+    resolution: Option<Arc<Resolution>>,
     tag: OnceLock<u32>,
     next: AtomicUsize,
 }
@@ -135,11 +139,9 @@ impl Cluster {
             Err(_) => (Arc::new(endpoint), Arc::default()),
         };
         let (endpoints, health): (Vec<_>, Vec<_>) = endpoints.into_iter().map(keep).unzip();
-        Self {
-            failures: self.failures.clone(),
-            cross_zone: self.cross_zone.clone(),
-            ..Self::with_health(self.key.clone(), endpoints.into(), health.into(), unavailable)
-        }
+        let new = Self::with_health(self.key.clone(), endpoints.into(), health.into(), unavailable);
+        let new = if new.endpoints == self.endpoints { new.resolved_like(self) } else { new };
+        Self { failures: self.failures.clone(), cross_zone: self.cross_zone.clone(), ..new }
     }
 
     fn with_health(
@@ -148,8 +150,10 @@ impl Cluster {
         health: Box<[Arc<EndpointHealth>]>,
         unavailable: Option<&'static str>,
     ) -> Self {
+        let is_named = matches!(&*endpoints, [only] if matches!(**only, Endpoint::Name { .. }));
         Self {
             key,
+            resolution: is_named.then(Arc::default),
             endpoints,
             unavailable,
             ids: OnceLock::new(),
@@ -186,7 +190,11 @@ impl Cluster {
     pub fn ids(&self) -> &[u64] {
         self.ids.get_or_init(|| {
             let name = self.key.to_string();
-            self.endpoints.iter().map(|endpoint| hash(&[&name, &endpoint.to_string()])).collect()
+            let id = |endpoint: &Arc<Endpoint>| match &**endpoint {
+                Endpoint::Resolved(resolved) => hash(&[&name, &resolved.address.to_string()]),
+                other => hash(&[&name, &other.to_string()]),
+            };
+            self.endpoints.iter().map(id).collect()
         })
     }
 
@@ -243,9 +251,10 @@ impl Cluster {
 
     /// Whether any endpoint is healthy or due for a retry.
     pub fn is_usable(&self) -> bool {
-        self.health.iter().any(|health| health.is_healthy()) || {
+        let live = self.live();
+        live.health.iter().any(|health| health.is_healthy()) || {
             let now = Moment::now();
-            self.health.iter().any(|health| health.is_usable(now))
+            live.health.iter().any(|health| health.is_usable(now))
         }
     }
 }
@@ -264,11 +273,13 @@ pub fn hash(texts: &[&str]) -> u64 {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Endpoint {
     Address(SocketAddr),
-    /// Target of an ExternalName Service or of a URL, resolved and judged when connecting.
+    /// Target of an ExternalName Service or of a URL, resolved and judged when it is used.
     Name {
         host: EndpointHost,
         port: u16,
     },
+    /// Only in the [live](Cluster::live) form of a cluster with a name.
+    Resolved(Arc<ResolvedAddress>),
     /// Absolute path of a Unix socket. Only with the directory source.
     Unix(Box<str>),
 }
@@ -280,7 +291,26 @@ impl Endpoint {
         match self {
             Self::Address(address) => *address,
             Self::Name { port, .. } => (Ipv4Addr::UNSPECIFIED, *port).into(),
+            Self::Resolved(resolved) => (Ipv4Addr::UNSPECIFIED, resolved.address.port()).into(),
             Self::Unix(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
+        }
+    }
+
+    /// What to connect to, in order. Empty for a name and for a Unix socket.
+    pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> + use<> {
+        let both = match self {
+            Self::Address(address) => [Some(*address), None],
+            Self::Resolved(resolved) => [Some(resolved.address), resolved.fallback],
+            Self::Name { .. } | Self::Unix(_) => [None; 2],
+        };
+        both.into_iter().flatten()
+    }
+
+    /// Unlike equality, it does not depend on the other addresses of a name.
+    pub fn is_same_server(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Resolved(own), Self::Resolved(other)) => own.address == other.address,
+            _ => self == other,
         }
     }
 
@@ -288,7 +318,7 @@ impl Endpoint {
     #[must_use]
     pub fn of_operator(self) -> Self {
         match self {
-            Self::Address(_) | Self::Unix(_) => self,
+            Self::Address(_) | Self::Resolved(_) | Self::Unix(_) => self,
             Self::Name { host, port } => Self::Name { host: host.of_operator(), port },
         }
     }
@@ -300,6 +330,8 @@ impl fmt::Display for Endpoint {
             Self::Address(address) => address.fmt(f),
             Self::Name { host, port } if host.contains(':') => write!(f, "[{}]:{port}", &**host),
             Self::Name { host, port } => write!(f, "{}:{port}", &**host),
+            Self::Resolved(resolved) if resolved.is_only => resolved.name().fmt(f),
+            Self::Resolved(resolved) => resolved.address.fmt(f),
             Self::Unix(path) => write!(f, "unix:{path}"),
         }
     }

@@ -6,7 +6,7 @@
 //! unhealthy, none is skipped.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
@@ -32,6 +32,8 @@ pub struct EndpointHealth {
     pub start: SlowStart,
     pub silence: Silence,
     pub load: Arc<EndpointLoad>,
+    /// The last request with `Expect` had to send its body without `100 Continue`, and got none later.
+    pub ignores_expect: AtomicBool,
 }
 
 /// Active health checks of a backend.

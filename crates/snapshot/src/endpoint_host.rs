@@ -1,4 +1,4 @@
-//! The host of an endpoint that is resolved when connecting.
+//! The host of an endpoint that is resolved when it is used.
 
 use std::ops::Deref;
 

@@ -119,7 +119,8 @@ impl Snapshot {
             port: TlsPort::Https,
             listener: Some(listener.id.clone()),
         };
-        Ok(self.decision(hello, choice, now))
+        let is_relayed = listener.mode == ListenerMode::TlsTerminate;
+        Ok(HandshakeParameters { is_relayed, ..self.decision(hello, choice, now) })
     }
 
     /// Clients send no server name when they connect to an address.
@@ -136,6 +137,7 @@ impl Snapshot {
         HandshakeParameters {
             certified: with_staple.unwrap_or(&certificate.pair.certified).clone(),
             stapled: with_staple.is_some(),
+            is_relayed: false,
             identity: ServedIdentity {
                 sni,
                 certificate,

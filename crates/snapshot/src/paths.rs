@@ -15,6 +15,7 @@ pub mod readings;
 #[cfg(test)]
 mod tests;
 mod texts;
+mod tolerated;
 
 use std::cmp::{Ordering, Reverse};
 use std::iter::successors;
@@ -29,6 +30,7 @@ use patterns::PathPattern;
 use portcullis_base::regex::Trigrams;
 use portcullis_base::work;
 use texts::Texts;
+pub use tolerated::tolerated_path;
 
 /// How the path of a rule is compared with the path of a request (`pathType`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

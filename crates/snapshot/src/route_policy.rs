@@ -76,8 +76,14 @@ options! {
         guards_variants: bool = false,
         /// Bytes of request body; `None` is unlimited.
         max_body: Option<u64> = settings.proxy_body_size,
-        /// A request body of unknown length is read completely before it is forwarded.
+        /// A request body is read completely before it is forwarded.
         buffers_body: bool = false,
+        /// A response is read as fast as the backend sends it.
+        buffers_response: bool = false,
+        /// Bytes of such a response that may wait in a file.
+        max_response_file: u64 = settings.proxy_max_temp_file_size,
+        /// `tolerant-http` applies to paths and responses.
+        is_tolerant: bool = settings.tolerant_http.is_some_and(|stated| stated.0),
         /// Field names keep their case over HTTP/1.
         keeps_case: bool = settings.preserve_header_case,
         connect_timeout: Duration = settings.proxy_connect_timeout,
@@ -192,6 +198,12 @@ pub enum BackendProtocol {
     ClientScheme,
     /// gRPC over TLS: HTTP/2 by ALPN.
     Grpcs,
+}
+
+impl BackendProtocol {
+    pub fn is_http2(self) -> bool {
+        matches!(self, Self::H2c | Self::Grpcs)
+    }
 }
 
 /// Reuse of HTTP/1 connections to a backend.

@@ -114,6 +114,8 @@ fn targets(level: LogLevel) -> Targets {
         .with_target("portcullis", level)
         // Any client can cause its warnings.
         .with_target("quinn_proto", LevelFilter::ERROR)
+        // Any DNS server can. A failed lookup is reported with its backend.
+        .with_target("hickory", LevelFilter::OFF)
 }
 
 fn format_layer(format: LogFormat, out: &Out) -> FormatLayer {

@@ -130,6 +130,8 @@ pub struct HandshakeParameters {
     /// Certificate for rustls, with an OCSP response if a valid one is available.
     pub certified: Arc<CertifiedKey>,
     pub stapled: bool,
+    /// The decrypted bytes go to a backend, whatever their protocol.
+    pub is_relayed: bool,
 }
 
 /// Why a handshake failed.
@@ -200,7 +202,7 @@ pub async fn accept<P>(
     let Incoming { stream, read, .. } = start.io;
     let mut start = StartHandshake::from_parts(start.accepted, stream);
     let answer = decide(&Hello(start.client_hello()));
-    let HandshakeParameters { mut identity, mut certified, stapled } = match answer {
+    let HandshakeParameters { mut identity, mut certified, stapled, is_relayed } = match answer {
         Ok(HelloAction::Handshake(decision)) => decision,
         Ok(HelloAction::Passthrough(to)) => {
             let sent = read.unwrap_or_default();
@@ -227,7 +229,10 @@ pub async fn accept<P>(
     {
         certified = Box::pin(generated::with_rsa()).await.unwrap_or(certified);
     }
-    let config = identity.policy.for_certificate(certified);
+    let mut config = identity.policy.for_certificate(certified);
+    if is_relayed {
+        accept_any_protocol(&mut Arc::make_mut(&mut config).alpn_protocols, &start.client_hello());
+    }
     let mut stream = match start.accepted.into_connection(config) {
         Ok(session) => TlsStream::new(start.io, session),
         Err((error, mut alert)) => {
@@ -270,6 +275,13 @@ pub async fn accept<P>(
             .map(Rc::new);
     }
     Ok(AcceptOutcome::Accepted(Accepted { stream, identity, http2, resumed, stapled }))
+}
+
+/// The protocol of the backend is unknown. A client gets its only one, or else the one that more servers speak.
+fn accept_any_protocol(accepted: &mut Vec<Vec<u8>>, hello: &ClientHello<'_>) {
+    let offered: Vec<&[u8]> = hello.alpn().into_iter().flatten().filter(|it| *it != acme::PROTOCOL).collect();
+    let common = [b"http/1.1".as_slice(), b"h2"].into_iter().find(|it| offered.contains(it));
+    *accepted = Vec::from_iter(if let [only] = offered[..] { Some(only) } else { common }.map(Vec::from));
 }
 
 /// Sends a fatal alert such as `unrecognized_name` (RFC 6066, section 3). Before the ServerHello alerts are

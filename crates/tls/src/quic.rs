@@ -201,7 +201,7 @@ struct Selected {
 impl Session {
     fn start(&mut self, hello: &Accepted, parameters: Vec<u8>) -> Result<(), TransportError> {
         let hello = Hello(hello.client_hello());
-        let HandshakeParameters { identity, certified, stapled } =
+        let HandshakeParameters { identity, certified, stapled, .. } =
             (self.tls.decide)(&hello).map_err(|_| {
                 self.fail(HandshakeCause::UnrecognizedName, hello.host_name());
                 alert(AlertDescription::UnrecognisedName, "no HTTP/3 for this server name")

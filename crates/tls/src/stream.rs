@@ -9,6 +9,7 @@ use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use portcullis_net::buffers;
 use rustls::{ProtocolVersion, ServerConnection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -163,6 +164,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.session.set_buffer_limit(Some(2 * buffers::read_size(MAX_UNSENT / 2)));
         loop {
             let taken = self.session.writer().write_vectored(slices)?;
             let is_full = taken == 0 && self.session.wants_write();

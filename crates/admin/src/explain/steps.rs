@@ -389,7 +389,7 @@ impl<'a> Steps<'a> {
 
     /// Returns the status if no endpoint would get the request.
     fn backend(&mut self, forwarding: &Forwarding, shares: &[&ServedRoute]) -> Option<StatusCode> {
-        let cluster = &*forwarding.cluster;
+        let cluster = &*forwarding.cluster.live();
         for served in shares {
             let problem = self.checks.route(served);
             if served.backend() != Some(&cluster.key) {

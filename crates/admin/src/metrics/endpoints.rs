@@ -24,7 +24,7 @@ pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
     let (mut unhealthy, mut starting, mut hints) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
     let (mut failures, mut cross_zone) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
     for cluster in snapshot.clusters.0.values().chain(snapshot.mesh_services.clusters()) {
-        let service = &cluster.key.service;
+        let (service, cluster) = (&cluster.key.service, &*cluster.live());
         for (endpoint, failure) in cluster.failing() {
             unhealthy.insert((service, endpoint.to_string()), failure.kind.name());
         }

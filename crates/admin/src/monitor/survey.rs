@@ -68,7 +68,7 @@ impl Survey {
     /// The hosts whose verdict can differ at `now`, with the same configuration.
     pub(super) fn unsteady(&self, history: &History, now: i64) -> Affected {
         let clusters = self.configuration.snapshot.clusters.0.iter();
-        let failing = clusters.filter(|(_, cluster)| cluster.failing().next().is_some());
+        let failing = clusters.filter(|(_, cluster)| cluster.live().failing().next().is_some());
         let failing: HashSet<&ClusterKey> = failing.map(|(key, _)| &**key).collect();
         let is_unsteady = |verdict: &&HostVerdict| {
             let mut backends = verdict.host.routes.iter().filter_map(ServedRoute::backend);

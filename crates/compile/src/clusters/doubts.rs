@@ -54,7 +54,7 @@ fn own_port(endpoint: &Endpoint, settings: &Settings) -> Option<&'static str> {
             address.ip().is_loopback() && (own.is_unspecified() || *own == address.ip())
         }
         Endpoint::Name { host, .. } => &**host == "localhost" && (own.is_unspecified() || own.is_loopback()),
-        Endpoint::Unix(_) => false,
+        Endpoint::Resolved(_) | Endpoint::Unix(_) => false,
     };
     settings.bind_address.iter().any(is_reached).then_some(setting)
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use portcullis_base::names::HostPattern;
-use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_snapshot::paths::PathMatch;
 use portcullis_snapshot::redirects::{Location, Redirect};
 use portcullis_store::routes::RouteSet;
@@ -15,7 +14,7 @@ use crate::residents::Residents;
 
 impl<'a> Hosts<'a> {
     pub(super) fn is_nginx(&self) -> bool {
-        self.settings.controller_class == NGINX_CONTROLLER
+        self.settings.is_nginx()
     }
 
     /// The set whose annotations apply to the paths without a rule: the oldest one of the owner. ACME solvers

@@ -14,7 +14,12 @@ pub const OPEN: usize = 16 << 10;
 /// What waits behind a direction that is blocked: a read buffer, and a queue of the socket to the backend.
 pub const BLOCKED: usize = 256 << 10;
 
-/// A socket that has sent or received data within this time is not stalled.
+/// A connection of this rank has a few requests at most, and little waits on it.
+const SMALL: usize = 4 * OPEN;
+
+/// A larger one has stalled if it has neither sent nor received data for this long.
+const STALLED: Duration = Duration::from_secs(2);
+/// A socket that has sent or received data within this time is moving.
 const MOVING: Duration = Duration::from_millis(200);
 /// The most that the queues of such a socket add to its rank, because those of a fast download are long.
 const MOVING_RANK: usize = 64 << 10;
@@ -34,7 +39,8 @@ impl<T: HoldsMemory> HoldsMemory for RefCell<T> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footprint {
     pub bytes: usize,
-    /// The connection with the highest one is closed first.
+    pub is_stalled: bool,
+    /// The connection with the highest one is closed first, of those that have stalled and of the others.
     pub rank: usize,
 }
 
@@ -43,9 +49,13 @@ impl Footprint {
         let queued = socket.and_then(socket_buffers).unwrap_or(0) as usize;
         // The backend's side of a stalled exchange is full too.
         let queued = queued + queued.min(BLOCKED);
-        let is_moving = || socket.and_then(quiet_time).is_none_or(|quiet| quiet < MOVING);
-        let ranked = if queued > MOVING_RANK && is_moving() { MOVING_RANK } else { queued };
-        Self { bytes: OPEN + held + queued, rank: OPEN + held + ranked }
+        let quiet = socket.filter(|_| OPEN + held + queued > SMALL).and_then(quiet_time).unwrap_or_default();
+        let ranked = if quiet < MOVING { queued.min(MOVING_RANK) } else { queued };
+        Self { bytes: OPEN + held + queued, is_stalled: quiet >= STALLED, rank: OPEN + held + ranked }
+    }
+
+    pub fn is_small(&self) -> bool {
+        self.rank <= SMALL
     }
 }
 

@@ -1,6 +1,5 @@
 //! Request bodies from clients. Data is passed on without a copy.
 
-pub mod buffered;
 mod copied;
 
 use std::cell::Cell;
@@ -17,8 +16,8 @@ use super::http1::connection::Http1RequestBody;
 use super::http2::request::StreamBody;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::shares::Share;
+use crate::exchange::buffered::Buffered;
 use crate::{http2, http3};
-use buffered::BufferedBody;
 use copied::{CopiedBody, Copying};
 
 #[derive(Default)]
@@ -33,7 +32,7 @@ pub enum RequestBody {
     /// The body is also sent to a mirror.
     Copying(Box<Copying>),
     Copied(Box<CopiedBody>),
-    Buffered(Box<BufferedBody>),
+    Buffered(Box<Buffered<Self, RequestBodyError>>),
 }
 
 /// A body of unknown length.
@@ -71,17 +70,20 @@ impl RequestBody {
         (Self::Limited(Box::new(Limited { body: self, limit, received: received.clone() })), received)
     }
 
-    /// Timeout for pauses after the response has started. It applies if it is longer than the one before.
-    pub fn allow_pause_after_response(&mut self, pause: Duration) {
+    /// Timeout for pauses after the response has started, and for all those of a gRPC stream. It applies if it is longer
+    /// than the one before.
+    pub fn allow_pause(&mut self, pause: Duration, is_grpc: bool) {
         match self {
-            Self::Empty => {}
+            Self::Empty | Self::Copied(_) => {}
             Self::Http1(body) => body.allow_pause_after_response(pause),
-            Self::Http2(body) => body.allow_pause_after_response(pause),
-            Self::Http3(body) => body.allow_pause_after_response(pause),
-            Self::Limited(limited) => limited.body.allow_pause_after_response(pause),
-            Self::Filtered(filtered) => filtered.body.allow_pause_after_response(pause),
-            Self::Copying(copying) => copying.body.allow_pause_after_response(pause),
-            Self::Copied(_) | Self::Buffered(_) => {}
+            Self::Http2(body) => body.allow_pause(pause, is_grpc),
+            Self::Http3(body) => body.allow_pause(pause, is_grpc),
+            Self::Limited(limited) => limited.body.allow_pause(pause, is_grpc),
+            Self::Filtered(filtered) => filtered.body.allow_pause(pause, is_grpc),
+            Self::Copying(copying) => copying.body.allow_pause(pause, is_grpc),
+            Self::Buffered(buffered) => {
+                buffered.source.iter_mut().for_each(|it| it.allow_pause(pause, is_grpc))
+            }
         }
     }
 }
@@ -140,7 +142,7 @@ impl Body for RequestBody {
             Self::Filtered(filtered) => filtered.poll_frame(cx),
             Self::Copying(copying) => copying.poll_frame(cx),
             Self::Copied(copied) => copied.poll_frame(cx),
-            Self::Buffered(buffered) => buffered.poll_frame(cx),
+            Self::Buffered(buffered) => buffered.poll_frame(cx, RequestBodyError::Io),
         }
     }
 
@@ -154,7 +156,7 @@ impl Body for RequestBody {
             Self::Filtered(filtered) => filtered.body.is_end_stream(),
             Self::Copying(copying) => copying.body.is_end_stream(),
             Self::Copied(copied) => copied.is_end_stream(),
-            Self::Buffered(buffered) => buffered.left() == 0,
+            Self::Buffered(buffered) => buffered.is_end_stream(),
         }
     }
 
@@ -168,7 +170,7 @@ impl Body for RequestBody {
             Self::Filtered(filtered) => filtered.body.size_hint(),
             Self::Copying(copying) => copying.body.size_hint(),
             Self::Copied(copied) => copied.size_hint(),
-            Self::Buffered(buffered) => SizeHint::with_exact(buffered.left()),
+            Self::Buffered(buffered) => buffered.size_hint(),
         }
     }
 }

@@ -127,7 +127,7 @@ impl<S: Services> Hbone<S> {
 
     async fn tunnel(&self, request: http2::Request) {
         let http2::Request { head, body, mut response } = request;
-        let Ok(request) = read_head(head, Version::HTTP_2, false) else {
+        let Ok(request) = read_head(head, Version::HTTP_2, false, false) else {
             self.log_unread();
             return response.reject();
         };

@@ -33,9 +33,10 @@ use crate::exchange::in_place::pin_in_place;
 
 /// Maximum size, in bytes, of an unread request body that is discarded to keep the connection open.
 const DISCARD: usize = 256 * 1024;
-/// How long, and how much, a client may continue to send after the last response on a connection.
-const LINGER: Duration = Duration::from_secs(2);
-const LINGER_BYTES: usize = 1024 * 1024;
+/// How long a client may continue to send after the last response on a connection, and how long it may pause.
+const LINGER: Duration = Duration::from_secs(30);
+const LINGER_PAUSE: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The start of the HTTP/2 connection preface (RFC 9113, section 3.4), which looks like an HTTP/1 head.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";
@@ -51,9 +52,9 @@ pub async fn serve(
     let connection = Http1Connection::new(stream, deadlines);
     drain.connection.set_server(Rc::<Http1Connection>::downgrade(&connection));
     let mut deadline = deadlines.deadline(Duration::ZERO);
-    let (mut first, mut is_sending) = (true, false);
+    let (mut requests, mut is_sending) = (0_u32, false);
     loop {
-        let limits = service.limits();
+        let (mut limits, first) = (service.limits(), requests == 0);
         let head = match next_head(&connection, &limits, first, &mut deadline, &mut drain).await {
             Ok(Some(head)) => head,
             Ok(None) if first && connection.starts_with(HTTP2_PREFACE) => return connection.into_parts(),
@@ -65,7 +66,10 @@ pub async fn serve(
                 break;
             }
         };
-        first = false;
+        requests = requests.saturating_add(1);
+        if requests >= limits.requests {
+            limits.keep_alive = Duration::ZERO;
+        }
         drain.connection.set_busy();
         // Boxed, so that an idle connection does not keep the memory of a request.
         match pin_in_place(|| exchange(&connection, head, service, &limits, deadlines, &drain)).await {
@@ -87,7 +91,7 @@ pub async fn serve(
         }
     }
     // The client may have closed the connection already.
-    let _ = deadlines.timeout(LINGER, connection.shutdown()).await;
+    let _ = deadlines.timeout(SHUTDOWN_TIMEOUT, connection.shutdown()).await;
     // With pipelining, responses are not delivered one by one.
     if is_sending || drain.started() || connection.written() > UNTRACKED && connection.unsent() > MIN_PROGRESS
     {
@@ -276,7 +280,7 @@ async fn refuse(
     let _ = respond(connection, &info, &mut response, deadlines, limits.body_timeout).await;
 }
 
-/// Discards input until the client has everything, and for a moment longer if it may still be sending. Otherwise the
+/// Discards input until the client has everything, and for some time longer if it may still be sending. Otherwise the
 /// kernel would reset the connection, and the client could lose the response (RFC 9112, section 9.6).
 async fn linger(
     connection: &Http1Connection,
@@ -285,22 +289,26 @@ async fn linger(
     drain: &DrainWatch,
     deadlines: &Deadlines,
 ) {
-    let mut moment = is_sending.then(|| deadlines.deadline(LINGER));
-    let (mut stall, mut left) = (Stall::new(limits.body_timeout), LINGER_BYTES);
+    let (mut end, mut stall) = (deadlines.deadline(LINGER), Stall::new(limits.body_timeout));
+    let (mut pause, mut is_reading) = (is_sending.then(|| deadlines.deadline(LINGER_PAUSE)), true);
+    if connection.unsent() == 0 {
+        drain.connection.set_idle();
+    }
     // A full socket has not taken `close_notify` yet.
     let mut shutdown = pin!(connection.shutdown().fuse());
     let lingering = poll_fn(|cx| {
         let _ = shutdown.as_mut().poll(cx);
-        while left > 0 {
+        is_reading &= end.poll_passed(cx).is_pending();
+        while is_reading {
             connection.with_input(|input| input.clear());
             match connection.poll_read_head(cx) {
-                Poll::Ready(Ok(read @ 1..)) => left = left.saturating_sub(read),
-                Poll::Ready(_) => left = 0,
+                Poll::Ready(Ok(1..)) => pause.iter_mut().for_each(|pause| pause.reset(LINGER_PAUSE)),
+                Poll::Ready(_) => is_reading = false,
                 Poll::Pending => break,
             }
         }
-        if let Some(moment) = moment.as_mut().filter(|_| left > 0) {
-            ready!(moment.poll_passed(cx));
+        if let Some(pause) = pause.as_mut().filter(|_| is_reading) {
+            ready!(pause.poll_passed(cx));
         }
         connection.poll_emptied(cx, SendQueue::unacknowledged, &mut stall, deadlines)
     });

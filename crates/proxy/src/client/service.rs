@@ -25,6 +25,8 @@ pub struct ClientLimits {
     pub header_timeout: Duration,
     /// Between two requests. Zero closes the connection after each response.
     pub keep_alive: Duration,
+    /// Requests after which the connection closes.
+    pub requests: u32,
     /// For pauses in the request body, and while the client does not read the response.
     pub body_timeout: Duration,
 }
@@ -36,9 +38,11 @@ impl ClientLimits {
                 bytes: settings.client_max_header_bytes,
                 fields: settings.client_max_header_count,
                 keeps_case: settings.preserve_header_case,
+                is_tolerant: settings.is_tolerant(),
             },
             header_timeout: settings.client_header_timeout,
             keep_alive: settings.keep_alive,
+            requests: settings.requests_per_client_connection(),
             body_timeout: settings.client_body_timeout,
         }
     }
@@ -51,8 +55,8 @@ pub trait DownloadBody: Body<Data = Bytes, Error: Error> + Unpin {
     /// Returns the tunnel of a 101 response.
     fn take_tunnel(&mut self) -> Option<Self::Tunnel>;
 
-    /// Sends the rest of the request body. Called while the client does not read the response, because some clients
-    /// send the whole request first.
+    /// Called while the client does not read the response. Sends the rest of the request body, because some clients
+    /// send the whole request first, and fills the buffer of the response.
     fn drive_upload(&mut self, cx: &mut Context<'_>);
 
     /// Called when the whole body is queued for the client, if the server then waits for its delivery. Releases what

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock;
 use portcullis_net::buffers;
-use portcullis_net::connections::{BLOCKED, Connections};
+use portcullis_net::connections::{BLOCKED, Connections, OPEN};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::files::{FileLimit, WorkerFiles};
 use portcullis_snapshot::clusters::ClusterKey;
@@ -20,14 +20,16 @@ use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_telemetry::worker_stats::WorkerStats;
 
-use self::backends::Backends;
 pub use self::backends::InFlight;
+use self::backends::{Backend, Backends};
 use self::memory::{Pressure, Reading};
 use self::shares::{Share, Shares};
 
 const MIB: usize = 1 << 20;
 /// Memory that a worker needs for each socket that has the kernel's long send queue of up to 4 MiB.
 const PER_LONG_QUEUE: usize = 16 * MIB;
+/// The memory of a worker, divided by its requests and by this, is the size of a queue. A transfer fills up to six.
+const QUEUE_FRACTION: usize = 32;
 /// Requests of a backend that the memory limit never refuses.
 const MIN_REQUESTS: usize = 16;
 /// Totals of a worker. A namespace gets 80 % of each.
@@ -65,6 +67,8 @@ pub struct Budgets {
     pressure: Cell<Pressure>,
     /// Number of sockets up to which new ones get a long send queue.
     long_queues: Cell<usize>,
+    /// Size of a queue if the worker has one request, in bytes.
+    queue: Cell<usize>,
     backends: Backends,
     /// In bytes.
     encoders: Shares,
@@ -93,6 +97,7 @@ impl Budgets {
             memory: Cell::new(Reading::unlimited()),
             pressure: Cell::new(Pressure::None),
             long_queues: Cell::new(usize::MAX),
+            queue: Cell::new(usize::MAX),
             backends,
             encoders,
             mirrors,
@@ -112,7 +117,13 @@ impl Budgets {
         self.memory.set(reading);
         self.pressure.set(pressure);
         self.long_queues.set(reading.share() / PER_LONG_QUEUE);
-        buffers::set_small(pressure >= Pressure::SmallBuffers);
+        self.queue.set(reading.share() / QUEUE_FRACTION);
+        self.size_queues();
+    }
+
+    /// Whether the memory limit is near, and the connections of this worker are a cause.
+    pub fn is_crowded(&self) -> bool {
+        self.pressure.get() >= Pressure::FewIdleConnections
     }
 
     /// Whether a new connection must replace an idle one.
@@ -142,6 +153,9 @@ impl Budgets {
         // Evicted connections keep their descriptors for a moment.
         let open = self.stats.connections.get() as usize + self.backends.total();
         buffers::set_short_queues(open > self.long_queues.get());
+        // In steps, because each change costs the sockets of long transfers a few system calls.
+        let queue = self.queue.get() >> (self.backends.total() | 1).ilog2();
+        buffers::set_sizes(queue, self.pressure.get() >= Pressure::SmallBuffers);
         open
     }
 
@@ -158,16 +172,21 @@ impl Budgets {
             if open >= self.files.get().active || !backend.has_room(free, usable.min(max_connections)) {
                 backend.set_refused();
                 Exhausted::Backend
-            } else if self.pressure.get() >= Pressure::FewRequests
-                && backend.held() > self.memory.get().kept()
-                && backend.requests() >= (self.memory.get().room() / BLOCKED).max(MIN_REQUESTS)
-            {
+            } else if self.pressure.get() >= Pressure::FewRequests && self.holds_too_much(&backend) {
                 Exhausted::Memory
             } else {
                 return Ok(backend.enter());
             };
         self.count(refusal.into());
         Err(refusal)
+    }
+
+    /// Idle tunnels count only when connections would have to be closed next.
+    #[cold]
+    fn holds_too_much(&self, backend: &Backend) -> bool {
+        let (memory, requests) = (self.memory.get(), backend.requests());
+        let least = if self.pressure.get() == Pressure::ClosingConnections { requests * OPEN } else { 0 };
+        backend.held().max(least) > memory.kept() && requests >= (memory.room() / BLOCKED).max(MIN_REQUESTS)
     }
 
     /// Records the estimated memory of all requests, so that only the backends that hold much are refused.
@@ -199,6 +218,7 @@ impl Budgets {
 
     /// Reports the backends that are at their limit. Must be called about every second until [`Self::is_empty`].
     pub fn sweep(&self) {
+        self.size_queues();
         self.backends.sweep(|backend, requests| {
             tracing::warn!(
                 %backend,

@@ -394,9 +394,9 @@ impl ExchangeGuard {
     }
 
     /// Follows [`Self::authorize`] for an endpoint that has no address.
-    pub fn set_named(&self, endpoint: &Endpoint) {
+    pub fn set_named(&self, endpoint: Endpoint) {
         if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
-            exchange.authorization.named = Some(endpoint.clone());
+            exchange.authorization.named = Some(endpoint);
         }
     }
 

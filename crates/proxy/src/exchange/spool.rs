@@ -1,13 +1,15 @@
-//! Temporary files for buffered request bodies. They have no name, so they end with their descriptor, also in a crash.
+//! Temporary files for buffered bodies. They have no name, so they end with their descriptor, also in a crash.
 //! All workers share one budget, so that the size of an upload does not depend on their number.
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
+use rustix::fs::{FallocateFlags, fallocate};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -16,6 +18,8 @@ use super::budgets::shares::Held;
 
 /// Concurrent file operations. A slow disk must not take the threads that resolve names and verify passwords.
 const MAX_OPERATIONS: usize = 16;
+/// The part of a file that was read is freed in steps of this many bytes.
+const FREED: usize = 1 << 20;
 
 pub struct Spool {
     /// In bytes.
@@ -31,27 +35,47 @@ impl Default for Spool {
 
 #[derive(Debug, thiserror::Error)]
 pub enum SpoolError {
-    #[error("the request body is too large to be buffered (request-buffer-limit)")]
+    #[error("the body is too large to be buffered")]
     TooLarge,
-    #[error("there is no room to buffer the request body")]
+    #[error("there is no room to buffer the body")]
     Full,
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// Returns its space to the budget when dropped.
+/// Is written at its end, and read from its start. Returns its space to the budget when dropped.
 pub struct SpoolFile {
     spool: Arc<Spool>,
-    namespace: Arc<str>,
-    /// `None` only while it is dropped.
-    file: Option<Arc<File>>,
-    length: usize,
+    room: Room,
+    /// Created by the first write.
+    file: Arc<OnceLock<File>>,
+    /// The positions that count towards the budget.
+    held: Range<usize>,
+    /// The file system has not refused to free a part.
+    can_free: bool,
+}
+
+/// Where a file is, and what it may take. Sizes are in bytes.
+pub struct Room {
+    /// `None` is that of the system.
+    pub folder: Option<PathBuf>,
+    pub namespace: Arc<str>,
+    /// For all files together.
+    pub capacity: usize,
+    /// For this one.
+    pub limit: usize,
+}
+
+impl Room {
+    /// The length of a file that gets all it may.
+    pub fn most(&self) -> usize {
+        self.limit.min(Held::most(self.capacity))
+    }
 }
 
 impl Spool {
-    pub async fn create(self: &Arc<Self>, folder: PathBuf, namespace: &Arc<str>) -> io::Result<SpoolFile> {
-        let file = Some(Arc::new(self.run(move || tempfile::tempfile_in(folder)).await?));
-        Ok(SpoolFile { spool: self.clone(), namespace: namespace.clone(), file, length: 0 })
+    pub fn file(self: &Arc<Self>, room: Room) -> SpoolFile {
+        SpoolFile { spool: self.clone(), room, file: Arc::default(), held: 0..0, can_free: true }
     }
 
     async fn run<T: Send + 'static>(
@@ -72,42 +96,81 @@ impl Spool {
 }
 
 impl SpoolFile {
-    /// In bytes.
-    pub fn length(&self) -> usize {
-        self.length
-    }
-
-    /// `capacity` is the limit for all files, in bytes.
-    pub async fn append(&mut self, data: Vec<u8>, capacity: usize) -> Result<(), SpoolError> {
-        if self.length + data.len() > Held::most(capacity) {
+    /// Returns the position for `length` further bytes.
+    pub fn reserve(&mut self, length: usize) -> Result<usize, SpoolError> {
+        if self.held.len() + length > self.room.most() {
             return Err(SpoolError::TooLarge);
         }
-        if !self.spool.held().add(&self.namespace, data.len(), capacity) {
+        if !self.spool.held().add(&self.room.namespace, length, self.room.capacity) {
             return Err(SpoolError::Full);
         }
-        let (file, offset) = (self.file.clone().ok_or(SpoolError::Full)?, self.length as u64);
-        self.length += data.len();
-        Ok(self.spool.run(move || file.write_all_at(&data, offset)).await?)
+        self.held.end += length;
+        Ok(self.held.end - length)
     }
 
-    /// Reads up to `size` bytes.
-    pub fn read(&self, offset: usize, size: usize) -> impl Future<Output = io::Result<Bytes>> + use<> {
-        let (spool, file, size) =
-            (self.spool.clone(), self.file.clone(), size.min(self.length.saturating_sub(offset)));
+    /// Must be complete before the next write.
+    pub fn write(&self, position: usize, data: Bytes) -> impl Future<Output = io::Result<()>> + use<> {
+        let (spool, file) = (self.spool.clone(), self.file.clone());
+        let folder =
+            file.get().is_none().then(|| self.room.folder.clone().unwrap_or_else(std::env::temp_dir));
+        let write = move || {
+            if let Some(folder) = folder {
+                // No other write is running.
+                let _ = file.set(tempfile::tempfile_in(folder)?);
+            }
+            file.get().ok_or(io::ErrorKind::NotFound)?.write_all_at(&data, position as u64)
+        };
+        async move {
+            spool.run(write).await.inspect_err(|error| {
+                tracing::warn!(
+                    %error,
+                    "cannot write a body to a temporary file: set request-buffer-dir to a writable folder with free \
+                     space, or proxy-request-buffering and proxy-buffering to off"
+                );
+            })
+        }
+    }
+
+    /// Reads `range`. What lies before it must not be read again, and its result must be passed to [`Self::settle`].
+    pub fn read(&self, range: Range<usize>) -> impl Future<Output = io::Result<Read>> + use<> {
+        let (spool, file) = (self.spool.clone(), self.file.clone());
+        let done = Some(self.held.start..range.start / FREED * FREED)
+            .filter(|done| self.can_free && !done.is_empty());
         let read = move || {
-            let mut data = vec![0; size];
-            file.ok_or(io::ErrorKind::NotFound)?.read_exact_at(&mut data, offset as u64)?;
-            Ok(data.into())
+            let (file, mut data) = (file.get().ok_or(io::ErrorKind::NotFound)?, vec![0; range.len()]);
+            file.read_exact_at(&mut data, range.start as u64)?;
+            let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+            let free = |done: Range<usize>| {
+                fallocate(file, hole, done.start as u64, done.len() as u64).map(|()| done.len())
+            };
+            Ok(Read { data: data.into(), freed: done.map_or(Ok(0), free).ok() })
         };
         async move { spool.run(read).await }
     }
+
+    /// Returns the space that a read has freed to the budget.
+    pub fn settle(&mut self, Read { data, freed }: Read) -> Bytes {
+        self.can_free &= freed.is_some();
+        if let Some(freed @ 1..) = freed {
+            self.held.start += freed;
+            self.spool.held().remove(&self.room.namespace, freed);
+        }
+        data
+    }
+}
+
+pub struct Read {
+    data: Bytes,
+    /// In bytes. `None` if the file system cannot free a part of a file.
+    freed: Option<usize>,
 }
 
 impl Drop for SpoolFile {
     fn drop(&mut self) {
-        self.spool.held().remove(&self.namespace, self.length);
+        self.spool.held().remove(&self.room.namespace, self.held.len());
         // Closing a large file frees its blocks, which takes too long for a worker.
-        if let (Some(file), Ok(runtime)) = (self.file.take(), Handle::try_current()) {
+        if let Ok(runtime) = Handle::try_current() {
+            let file = std::mem::take(&mut self.file);
             runtime.spawn_blocking(move || drop(file));
         }
     }
@@ -117,19 +180,19 @@ impl Drop for SpoolFile {
 mod tests {
     use super::*;
 
-    const CAPACITY: usize = 1000;
-
-    /// Returns a file with all that the namespace may write, and why that is all.
+    /// Returns a file with all that the namespace may write in `pieces`, of which the capacity is 100, and why that is all.
     async fn fill(
         spool: &Arc<Spool>,
         folder: &tempfile::TempDir,
         namespace: &str,
+        piece: usize,
     ) -> (SpoolFile, SpoolError) {
-        let mut file = spool.create(folder.path().into(), &namespace.into()).await.unwrap();
+        let (folder, namespace) = (Some(folder.path().into()), namespace.into());
+        let mut file = spool.file(Room { folder, namespace, capacity: 100 * piece, limit: usize::MAX });
         loop {
-            let data = vec![(file.length() / 10) as u8; 10];
-            if let Err(error) = file.append(data, CAPACITY).await {
-                return (file, error);
+            match file.reserve(piece) {
+                Ok(at) => file.write(at, vec![(at / piece) as u8; piece].into()).await.unwrap(),
+                Err(error) => return (file, error),
             }
         }
     }
@@ -137,16 +200,26 @@ mod tests {
     #[tokio::test]
     async fn files_share_the_capacity_and_have_no_name() {
         let (spool, folder) = (Arc::default(), tempfile::tempdir().unwrap());
-        let (first, error) = fill(&spool, &folder, "a").await;
-        assert!(matches!((first.length(), error), (800, SpoolError::TooLarge)));
-        let (second, error) = fill(&spool, &folder, "a").await;
-        assert!(matches!((second.length(), error), (0, SpoolError::Full)));
-        let (of_other, error) = fill(&spool, &folder, "b").await;
-        assert!(matches!((of_other.length(), error), (160, SpoolError::Full)));
+        let (first, error) = fill(&spool, &folder, "a", 10).await;
+        assert!(matches!((first.held.len(), error), (800, SpoolError::TooLarge)));
+        let (second, error) = fill(&spool, &folder, "a", 10).await;
+        assert!(matches!((second.held.len(), error), (0, SpoolError::Full)));
+        let (of_other, error) = fill(&spool, &folder, "b", 10).await;
+        assert!(matches!((of_other.held.len(), error), (160, SpoolError::Full)));
         assert_eq!(folder.path().read_dir().unwrap().count(), 0);
 
-        assert_eq!(first.read(789, 100).await.unwrap(), [&[78][..], &[79; 10]].concat());
+        assert_eq!(first.read(789..800).await.unwrap().data, [&[78][..], &[79; 10]].concat());
         drop((first, second, of_other));
-        assert_eq!(fill(&spool, &folder, "b").await.0.length(), 800);
+        assert_eq!(fill(&spool, &folder, "b", 10).await.0.held.len(), 800);
+    }
+
+    #[tokio::test]
+    async fn what_was_read_makes_room() {
+        let (spool, folder) = (Arc::default(), tempfile::tempdir().unwrap());
+        let (mut file, _) = fill(&spool, &folder, "a", FREED / 16).await;
+        let read = file.read(FREED + 1..FREED + 3).await.unwrap();
+        assert_eq!(file.settle(read), [16, 16][..]);
+        assert_eq!(file.held, FREED..5 * FREED);
+        assert!(file.reserve(FREED).is_ok() && file.reserve(1).is_err());
     }
 }

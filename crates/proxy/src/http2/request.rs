@@ -25,6 +25,8 @@ pub struct RequestHead {
     /// From Content-Length.
     pub length: Option<u64>,
     pub priority: Priority,
+    /// Whitespace was removed around a value, which makes the request malformed (RFC 9113, section 8.2.1).
+    pub was_padded: bool,
 }
 
 impl RequestHead {
@@ -57,6 +59,7 @@ pub struct FieldCollector {
     second_host: Option<HeaderValue>,
     length: Option<u64>,
     priority: Option<Priority>,
+    was_padded: bool,
     /// Remaining size.
     room: usize,
     fault: Option<HeadFault>,
@@ -88,6 +91,7 @@ impl FieldCollector {
             second_host: None,
             length: None,
             priority: None,
+            was_padded: false,
             room,
             fault: None,
         }
@@ -113,6 +117,10 @@ impl FieldCollector {
         if let Field::Header(name, value) = field {
             return self.header(name, value);
         }
+        if let (Field::Padded(name, value), Kind::Request) = (field, self.kind) {
+            self.was_padded = true;
+            return self.header(name, value);
+        }
         if self.kind == Kind::Trailers || self.regular {
             return None;
         }
@@ -128,7 +136,7 @@ impl FieldCollector {
                 self.headers.insert(UPGRADE, protocol);
                 std::mem::replace(&mut self.protocol, true)
             }
-            Field::Header(..) | Field::Malformed(_) => true,
+            Field::Header(..) | Field::Padded(..) | Field::Malformed(_) => true,
         };
         (!repeated).then_some(())
     }
@@ -181,6 +189,7 @@ impl FieldCollector {
             second_host: self.second_host,
             length: self.length,
             priority: self.priority.unwrap_or_default(),
+            was_padded: self.was_padded,
         })
     }
 }

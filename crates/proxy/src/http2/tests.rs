@@ -199,7 +199,7 @@ fn reports_malformed_and_large_heads() {
     let large = "x".repeat(10_000);
     let mut server = Server::new(&[]);
     for (number, (name, value, fault)) in [
-        ("x", " a", HeadFault::Malformed),
+        ("host", "a.example ", HeadFault::Malformed),
         ("x", "a\n", HeadFault::Malformed),
         ("X", "a", HeadFault::Malformed),
         ("x\"", "a", HeadFault::Malformed),

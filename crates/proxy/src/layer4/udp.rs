@@ -92,7 +92,15 @@ pub async fn serve_udp(
     let Some(cluster) = cluster else { return };
     let guard = worker.exchanges.register(Peer { source, client: None, connection: None });
     let admit = |endpoint: &Endpoint| admit(worker, &guard, &cluster, false, endpoint);
-    let opened = pipeline.upstream.open_datagrams(&cluster, &admit).await;
+    let live;
+    let opened = match pipeline.upstream.live(&cluster, worker.settings().proxy_connect_timeout, &admit).await
+    {
+        Ok(found) => {
+            live = found;
+            pipeline.upstream.open_datagrams(&live, &admit).await
+        }
+        Err(error) => Err(error),
+    };
     record.set_authorization(&guard);
     let (backend, choice) = match opened {
         Ok((backend, choice)) => {

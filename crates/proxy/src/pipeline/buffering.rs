@@ -1,70 +1,129 @@
-//! Reads a request body of unknown length before a backend is selected (`proxy-request-buffering`), for backends that
-//! need a `Content-Length`. Only admitted requests get here, so a stranger cannot fill the buffers of a protected route.
+//! Shields backends from slow clients (`proxy-request-buffering`, `proxy-buffering`). Only admitted requests get here, so
+//! a stranger cannot fill the buffers of a protected route.
+//!
+//! gRPC calls, upgrades and event streams are never buffered: each side may wait for the other.
 
-use std::mem::take;
+use std::future::poll_fn;
+use std::rc::Rc;
 use std::sync::Arc;
 
-use http::StatusCode;
-use http::header::{EXPECT, UPGRADE};
+use http::header::{CONTENT_TYPE, EXPECT, UPGRADE};
+use http::{HeaderName, StatusCode};
 use http_body::Body;
 use http_body_util::BodyExt;
-use portcullis_base::message::Request;
-use portcullis_base::names::object::ServicePortRef;
+use portcullis_base::message::{Request, Response};
+use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::hosts::{BackendProtocol, Route, RoutePolicy};
+use portcullis_snapshot::hosts::{Route, RoutePolicy};
 use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::reasons::Reason;
 
+use super::context::RequestContext;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
 use super::responses::grpc_type;
+use super::scripted;
 use super::shared::Pipeline;
 use crate::client::body::RequestBody;
-use crate::client::body::buffered::BufferedBody;
 use crate::exchange::body_error::RequestBodyError;
-use crate::exchange::budgets::InFlight;
+use crate::exchange::buffered::{Buffered, OpenFile, Overflow};
 use crate::exchange::record::Record;
-use crate::exchange::spool::{SpoolError, SpoolFile};
+use crate::exchange::spool::{Room, SpoolError};
+use crate::upstream::body::ResponseBody;
 
-/// Bytes of one body. More go to a file.
-const MAX_IN_MEMORY: usize = 64 << 10;
+const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+/// A body with this fraction of `request-buffer-limit` has outgrown the buffer, also if others have filled the rest.
+const LARGE: usize = 16;
 
-/// gRPC calls and upgrades can wait for the response before they continue.
 #[inline]
 pub fn applies(request: &ClientRequest<'_>, policy: &RoutePolicy) -> bool {
     policy.buffers_body
-        && request.head().body().size_hint().exact().is_none()
-        && !matches!(policy.protocol, BackendProtocol::H2c | BackendProtocol::Grpcs)
+        && !request.head().body().is_end_stream()
+        && !policy.protocol.is_http2()
         && grpc_type(request.headers()).is_none()
         && !request.headers().contains(UPGRADE)
 }
 
-/// Trailers are dropped, because a message with a length cannot have any.
+/// Reads the body before a backend is selected. If it does not fit, it goes on as a stream. Only a small one of
+/// unknown length is refused instead, because its backend may need a `Content-Length`.
 pub async fn buffer(
     request: &mut ClientRequest<'_>,
     route: &Route,
     record: &mut Record,
 ) -> Result<(), Box<Refusal>> {
     Refusal::check_work()?;
-    let (pipeline, settings) = (&*request.visitor().connection.pipeline, request.visitor().settings);
-    let mut overflow = Overflow { pipeline, settings: &settings.settings, route, file: None };
-    let mut memory = pipeline.worker.budgets.take_buffer(&route.ingress.namespace);
-    let (mut body, counted) = request.take_body().limited(route.policy.max_body);
-    record.counted = Some(counted);
-    let mut kept = Vec::new();
-    while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|error| broken(&error))?.into_data() else { continue };
-        kept.extend_from_slice(&data);
-        if !data.is_empty() && (kept.len() > MAX_IN_MEMORY || !memory.grow(data.len())) {
-            drop(data);
-            overflow.write(take(&mut kept)).await?;
-            memory.shrink(usize::MAX);
+    let (pipeline, settings) = (&request.visitor().connection.pipeline, &request.visitor().settings.settings);
+    let length = request.head().body().size_hint().exact();
+    let files =
+        Files { pipeline: pipeline.clone(), owner: route.ingress.clone(), divisor: 1, limit: u64::MAX };
+    let room = files.room(settings);
+    let (source, memory) = match length {
+        Some(length) if length > room.most() as u64 => return Ok(()),
+        Some(_) => (request.take_body(), None),
+        None => {
+            let (source, counted) = request.take_body().limited(route.policy.max_body);
+            record.counted = Some(counted);
+            (source, Some(pipeline.worker.budgets.take_buffer(&route.ingress.namespace)))
+        }
+    };
+    let mut body = Box::new(Buffered::new(source, memory, files.into_opener()));
+    let filled = poll_fn(|cx| body.poll_fill(cx)).await;
+    if let Some(Err(error)) = &body.end {
+        return Err(broken(error));
+    }
+    match filled {
+        Err(overflow) if body.source.is_some() => {
+            let is_large = matches!(overflow, Overflow::NoRoom(SpoolError::TooLarge))
+                || body.waiting() >= room.capacity / LARGE;
+            if length.is_none() && !is_large {
+                return Err(refusal(overflow, pipeline));
+            }
+            request.set_started_body(RequestBody::Buffered(body));
+        }
+        _ => {
+            // A message with a length cannot have trailers.
+            body.end = None;
+            request.set_complete_body(RequestBody::Buffered(body));
         }
     }
-    let body = BufferedBody::new(overflow.file, kept.into(), memory);
-    request.set_complete_body(RequestBody::Buffered(Box::new(body)));
     Ok(())
+}
+
+/// Lets the body be read while the client does not take it. Must precede the removal of `X-Accel-Buffering`.
+#[inline]
+pub fn buffer_response(
+    response: &mut Response<ResponseBody<RequestBody>>,
+    route: &Route,
+    context: &RequestContext<'_>,
+) {
+    let is_streamed = matches!(response.body(), ResponseBody::Http1(_) | ResponseBody::Http2(_));
+    if is_streamed
+        && (route.policy.buffers_response || route.policy.follows_accel)
+        && is_buffered(response, &route.policy, context)
+    {
+        let (pipeline, owner) = (context.connection.pipeline.clone(), route.ingress.clone());
+        // Responses leave room for the uploads that need it.
+        let files = Files { pipeline, owner, divisor: 2, limit: route.policy.max_response_file };
+        response.body_mut().buffer(files.into_opener());
+    }
+}
+
+#[inline(never)]
+fn is_buffered<B>(response: &Response<B>, policy: &RoutePolicy, context: &RequestContext<'_>) -> bool {
+    let mut rules = scripted::header_rules(context.scripted.as_deref(), policy.headers.as_deref());
+    let stated =
+        response.headers().get(X_ACCEL_BUFFERING).filter(|_| !rules.any(|it| it.ignores_accel_buffering));
+    let is_wanted = match stated.map(|stated| stated.as_bytes()) {
+        Some(stated) if stated.eq_ignore_ascii_case(b"no") => false,
+        Some(stated) if stated.eq_ignore_ascii_case(b"yes") => true,
+        _ => policy.buffers_response,
+    };
+    let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.as_bytes().get(..17));
+    is_wanted
+        && context.grpc.is_none()
+        && context.connection.subrequest.is_none()
+        && !kind.is_some_and(|kind| kind.eq_ignore_ascii_case(b"text/event-stream"))
 }
 
 /// Reads and drops a body that is on its way. A client that gets a 2xx status earlier must still finish its upload, and
@@ -75,54 +134,51 @@ pub async fn discard(request: &mut Request<RequestBody>) {
     }
 }
 
-/// The part of a body that is not in memory.
-struct Overflow<'a> {
-    pipeline: &'a Pipeline,
-    settings: &'a Settings,
-    route: &'a Route,
-    file: Option<(SpoolFile, InFlight)>,
+/// The temporary files of a body.
+struct Files {
+    pipeline: Rc<Pipeline>,
+    owner: ObjectName,
+    /// They get no room beyond this fraction of `request-buffer-limit`.
+    divisor: u64,
+    /// For one file, in bytes.
+    limit: u64,
 }
 
-impl Overflow<'_> {
-    async fn write(&mut self, data: Vec<u8>) -> Result<(), Box<Refusal>> {
-        let (mut file, open) = match self.file.take() {
-            Some(file) => file,
-            None => self.create().await?,
-        };
-        let capacity = usize::try_from(self.settings.request_buffer_limit).unwrap_or(usize::MAX);
-        file.append(data, capacity).await.map_err(|error| self.refusal(error))?;
-        self.file = Some((file, open));
-        Ok(())
+impl Files {
+    fn room(&self, settings: &Settings) -> Room {
+        let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
+        Room {
+            folder: settings.request_buffer_dir.clone(),
+            namespace: self.owner.namespace.clone(),
+            capacity: size(settings.request_buffer_limit / self.divisor),
+            limit: size(self.limit),
+        }
     }
 
-    /// The file counts like a request to a backend with the name of the Ingress.
-    async fn create(&self) -> Result<(SpoolFile, InFlight), Box<Refusal>> {
-        let owner = &self.route.ingress;
-        let key =
-            Arc::new(ClusterKey { service: owner.clone(), port: ServicePortRef::First, by_service: false });
-        let open = self.pipeline.worker.budgets.admit(&key, self.settings.max_connections);
-        let open =
-            open.map_err(|exhausted| Refusal::new(exhausted.reason(), "too many uploads are in flight"))?;
-        let folder = self.settings.request_buffer_dir.clone().unwrap_or_else(std::env::temp_dir);
-        let file = self.pipeline.spool.create(folder, &owner.namespace).await;
-        Ok((file.map_err(|error| self.refusal(error.into()))?, open))
+    /// A file counts like a request to a backend with the name of the Ingress.
+    fn into_opener(self) -> Box<OpenFile> {
+        Box::new(move || {
+            let key =
+                ClusterKey { service: self.owner.clone(), port: ServicePortRef::First, by_service: false };
+            let (worker, settings) = (&self.pipeline.worker, self.pipeline.worker.settings());
+            let open = worker.budgets.admit(&Arc::new(key), settings.max_connections)?;
+            Ok((self.pipeline.spool.file(self.room(&settings)), open))
+        })
     }
+}
 
-    fn refusal(&self, error: SpoolError) -> Box<Refusal> {
-        let status = match error {
-            SpoolError::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-            SpoolError::Full => StatusCode::SERVICE_UNAVAILABLE,
-            SpoolError::Io(error) => {
-                tracing::warn!(
-                    %error,
-                    "cannot write a request body to a temporary file: set request-buffer-dir to a writable folder \
-                     with free space, or proxy-request-buffering to off"
-                );
-                return Refusal::new(Reason::RequestBufferUnusable, "the request body cannot be buffered");
-            }
-        };
-        self.pipeline.worker.budgets.count(Shedding::RequestBuffer);
-        Refusal::with_status(status, Reason::RequestBufferFull, error.to_string())
+fn refusal(overflow: Overflow, pipeline: &Pipeline) -> Box<Refusal> {
+    match overflow {
+        Overflow::NoDescriptor(exhausted) => {
+            Refusal::new(exhausted.reason(), "too many uploads are in flight")
+        }
+        Overflow::NoRoom(SpoolError::Io(_)) | Overflow::NoFile => {
+            Refusal::new(Reason::RequestBufferUnusable, "the request body cannot be buffered")
+        }
+        Overflow::NoRoom(_) => {
+            pipeline.worker.budgets.count(Shedding::RequestBuffer);
+            Refusal::new(Reason::RequestBufferFull, "there is no room to buffer the request body")
+        }
     }
 }
 

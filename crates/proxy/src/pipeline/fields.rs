@@ -8,7 +8,6 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::fields::{Fields, Value};
 use portcullis_base::work;
 use portcullis_settings::Settings;
-use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::snippets::header_rules::{HeaderRules, InputRule};
 use portcullis_settings::snippets::request_text::{RequestText, RequestValues};
 use portcullis_settings::snippets::variables::KEPT_BYTE_COST;
@@ -53,8 +52,7 @@ pub fn vouched<'a>(
     let set = rules.flat_map(|rules| &rules.request).map(|(name, _)| name);
     let filters = policy.auth_filters.iter().flat_map(|services| &**services);
     let identity = policy.identity_fields().chain(filters.flat_map(|it| it.filter.response_fields()));
-    let keeps_password =
-        policy.authentication.password().is_some() && settings.controller_class == NGINX_CONTROLLER;
+    let keeps_password = policy.authentication.password().is_some() && settings.is_nginx();
     let mut names = Vec::from_iter(keeps_password.then_some(AUTHORIZATION));
     // `collect` would step through all these adapters for each name.
     set.chain(identity)

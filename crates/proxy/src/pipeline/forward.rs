@@ -6,10 +6,9 @@ use std::time::Instant;
 
 use portcullis_base::message::Response;
 
-use super::accel;
 use super::context::RequestContext;
 use super::prepare::BackendRequest;
-use super::{respond, scripted};
+use super::{accel, buffering, respond, scripted};
 use crate::client::body::RequestBody;
 use crate::exchange::interim::Interim;
 use crate::upstream::body::ResponseBody;
@@ -44,6 +43,7 @@ pub async fn forward(
     }
     match forwarded {
         Ok(mut response) => {
+            buffering::buffer_response(&mut response, &destination.route, context);
             if backend.policy.follows_accel
                 && let Some(redirect) = accel::strip(response.headers_mut(), || {
                     scripted::header_rules(context.scripted.as_deref(), backend.policy.headers.as_deref())

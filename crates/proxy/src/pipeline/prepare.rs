@@ -15,7 +15,6 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use http_body::Body;
 use portcullis_base::fields::{AsValue, Value};
 use portcullis_base::message::Request;
-use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::snippets::header_rules::InputRule;
 use portcullis_snapshot::auth_filter::FieldEdit;
 use portcullis_snapshot::hosts::{Route, RoutePolicy};
@@ -72,7 +71,8 @@ pub fn prepare<'a>(
     // An empty ID prevents the access log from generating one.
     let log =
         |id: Option<Value<'_>>| record.set_request_id(id.unwrap_or(HeaderValue::from_static("").as_value()));
-    let mut about_client = visitor.introduce(head.headers_mut(), version, log);
+    let is_grpc = context.grpc.is_some() && policy.protocol.is_http2();
+    let mut about_client = visitor.introduce(head.headers_mut(), version, is_grpc, log);
     if let Some(left) = forwards_left(head) {
         head.headers_mut().insert(MAX_FORWARDS, HeaderValue::from(left.saturating_sub(1)));
     }
@@ -83,6 +83,7 @@ pub fn prepare<'a>(
         certificate.insert_into(head.headers_mut());
     }
     limit_body(head, policy, record);
+    head.body_mut().allow_pause(policy.read_timeout, is_grpc);
     if let Some(configured) = configured {
         configured.apply(&admitted, head, &mut about_client);
         if let Some(claims) = context.claims.take() {
@@ -92,7 +93,7 @@ pub fn prepare<'a>(
     if policy.authentication.oidc().is_some() {
         introduce_user(&admitted, head, &mut about_client);
     }
-    if destination.is_fallback() && context.settings.settings.controller_class == NGINX_CONTROLLER {
+    if destination.is_fallback() && context.settings.settings.is_nginx() {
         let mut writer = FieldWriter { headers: head.headers_mut(), about_client: &mut about_client };
         writer.describe_error(&destination.route, StatusCode::SERVICE_UNAVAILABLE);
     }
@@ -121,7 +122,6 @@ fn limit_body(head: &mut Request<RequestBody>, policy: &RoutePolicy, record: &mu
         let (body, counted) = take(head.body_mut()).limited(policy.max_body);
         (*head.body_mut(), record.counted) = (body, Some(counted));
     }
-    head.body_mut().allow_pause_after_response(policy.read_timeout);
 }
 
 /// The header rules of a route, with the variables replaced for one request.

@@ -9,6 +9,7 @@ pub mod visitor;
 
 use http::{HeaderValue, Version};
 use portcullis_base::message::Request;
+use portcullis_snapshot::Snapshot;
 
 use self::request::ClientRequest;
 use self::target::CanonicalPath;
@@ -51,7 +52,12 @@ pub fn receive<'a, 'c: 'a>(
     };
     context.record.set_host(host.as_deref().unwrap_or_default());
     context.allows_hsts = host.as_deref().map(target::allows_hsts);
-    let path = CanonicalPath::normalize(head)?;
+    let path = CanonicalPath::normalize(head, || {
+        let takes_any_path = |snapshot: &Snapshot| snapshot.takes_any_path(connection.site, host.as_deref());
+        let is_visitor =
+            connection.subrequest.is_none() && connection.tunnel.is_none() && context.accel.is_none();
+        is_visitor && connection.pipeline.worker.with_snapshot(takes_any_path)
+    })?;
     // Rules, the key of a cache and the backend must all read the same fields.
     if head.version() < Version::HTTP_2 {
         strip_named_by_connection(head.headers_mut());

@@ -109,6 +109,11 @@ fn find(
 ) -> Result<Selection, Box<Refusal>> {
     let connection = context.connection;
     closed::check_blocklists(request)?;
+    if request.has_tolerated_path() && !snapshot.takes_any_path(connection.site, request.host()) {
+        return Err(Refusal::bad_request(
+            "the routes of the host have just changed, and no longer accept this path",
+        ));
+    }
     // The gateway's own 2xx must not pass for the decision of an authentication service.
     let is_visitor = connection.subrequest.is_none();
     if is_visitor {

@@ -19,12 +19,10 @@ use portcullis_base::fields::Value;
 use portcullis_base::message::ResponseParts;
 use portcullis_base::message::{Request, Response};
 use portcullis_base::names::HostName;
-use portcullis_base::names::object::ServicePortRef;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_settings::Settings;
-use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::conditions::Head;
 use portcullis_snapshot::hosts::{BackendProtocol, Passthrough, Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::subrequests::server::Server;
@@ -67,8 +65,7 @@ pub fn target_of(url: &Uri) -> Uri {
 /// ingress-nginx omits the port.
 pub fn host_field(url: &Uri, settings: &Settings) -> Option<HeaderValue> {
     let authority = url.authority()?;
-    let host =
-        if settings.controller_class == NGINX_CONTROLLER { authority.host() } else { authority.as_str() };
+    let host = if settings.is_nginx() { authority.host() } else { authority.as_str() };
     HeaderValue::from_str(host).ok()
 }
 
@@ -83,7 +80,7 @@ enum Place {
     Outside(Outside),
     Inside(Box<ClientConnection>),
     /// Inside if the name resolves to an address of this gateway, else outside.
-    Either(Endpoint, Outside, Result<Box<ClientConnection>, Fault>),
+    Either(Outside, Result<Box<ClientConnection>, Fault>),
 }
 
 struct Outside {
@@ -121,12 +118,16 @@ impl Receiver {
         let connection = request.visitor().connection;
         let is_https = url.scheme_str() == Some("https");
         let place = connection.pipeline.worker.with_snapshot(|snapshot| {
+            // The route provides the timeouts, but not its credentials.
+            let outside = |cluster| Outside { cluster, policy: without_credentials(from, is_https) };
+            let (upstream, ejects) = (&connection.pipeline.upstream, snapshot.settings.eject_endpoints);
+            let backend_of = |endpoint| Arc::new(upstream.backend_of(&from.ingress, endpoint, ejects));
             let endpoint = match server {
                 Server::Service(key, endpoint) => {
-                    let mut named = Outside::named(endpoint, is_https, from);
                     let known = snapshot.clusters.get(key).filter(|cluster| !cluster.endpoints.is_empty());
-                    named.cluster = known.cloned().unwrap_or(named.cluster);
-                    return Ok(Place::Outside(named));
+                    return Ok(Place::Outside(outside(
+                        known.cloned().unwrap_or_else(|| backend_of(endpoint)),
+                    )));
                 }
                 Server::Name(endpoint) => Some(endpoint),
                 Server::Variable => None,
@@ -135,18 +136,17 @@ impl Receiver {
                 Head { method: &outgoing.method, query: url.query(), headers: &outgoing.fields.headers };
             let (site, host) = (connection.site, request.host());
             let question = Question { from, site, host, purpose, url, is_named: endpoint.is_some(), head };
-            let named = || endpoint.map(|endpoint| (endpoint, Outside::named(endpoint, is_https, from)));
+            let named = || endpoint.map(backend_of).map(outside);
             let Some(found) = snapshot.resolve(&question) else {
-                return named().map(|(_, named)| Place::Outside(named)).ok_or(Fault::NoRoute);
+                return named().map(Place::Outside).ok_or(Fault::NoRoute);
             };
             let inside = |target| connect(request, url, target, found.reach, outgoing);
             match (found.reach, found.target.clone()) {
                 (Reach::Dns, Ok(Target { passthrough: Some(_), .. })) => {
-                    named().map(|(_, named)| Place::Outside(named)).ok_or(Fault::NoRoute)
+                    named().map(Place::Outside).ok_or(Fault::NoRoute)
                 }
                 (Reach::Dns, target) => {
-                    let (endpoint, named) = named().ok_or(Fault::NoRoute)?;
-                    Ok(Place::Either(endpoint.clone(), named, target.and_then(inside)))
+                    Ok(Place::Either(named().ok_or(Fault::NoRoute)?, target.and_then(inside)))
                 }
                 (_, Ok(Target { passthrough: Some(passthrough), .. })) => {
                     Outside::passed_through(request, &passthrough, snapshot)
@@ -181,9 +181,8 @@ impl Receiver {
         let outside = match place {
             Place::Inside(connection) => return Ok(enter(*connection, outgoing).await),
             Place::Outside(outside) => outside,
-            Place::Either(endpoint, outside, inside) => {
-                let namespace = &outside.cluster.key.service.namespace;
-                let lookup = pipeline.upstream.look_up(&endpoint, namespace, outside.policy.connect_timeout);
+            Place::Either(outside, inside) => {
+                let lookup = pipeline.upstream.look_up(&outside.cluster, outside.policy.connect_timeout);
                 let addresses = lookup.await?;
                 if pipeline
                     .worker
@@ -231,14 +230,6 @@ pub async fn drain(body: impl Future<Output = ()> + 'static, deadlines: &Deadlin
 }
 
 impl Outside {
-    /// The route provides the timeouts, but not its credentials.
-    fn named(endpoint: &Endpoint, is_https: bool, route: &Route) -> Self {
-        let key =
-            ClusterKey { service: route.ingress.clone(), port: ServicePortRef::First, by_service: false };
-        let cluster = Cluster::new(Arc::new(key), [Arc::new(endpoint.clone())], None);
-        Self { cluster: Arc::new(cluster), policy: without_credentials(route, is_https) }
-    }
-
     /// The backend that terminates TLS for a host. `None` if the gateway would close the visitor's connection to it.
     fn passed_through(
         request: &ClientRequest<'_>,

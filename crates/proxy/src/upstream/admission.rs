@@ -28,8 +28,10 @@ pub fn admit(
     worker.with_snapshot(|snapshot| {
         guard.check_waypoint(snapshot, &cluster.key.service).map_err(denied)?;
         let decision = guard.authorize(snapshot, address, &cluster.key.service.namespace);
-        if !matches!(endpoint, Endpoint::Address(_)) {
-            guard.set_named(endpoint);
+        match endpoint {
+            Endpoint::Address(_) => {}
+            Endpoint::Resolved(resolved) => guard.set_named(resolved.name()),
+            Endpoint::Name { .. } | Endpoint::Unix(_) => guard.set_named(endpoint.clone()),
         }
         decision.map_err(denied)?;
         guard

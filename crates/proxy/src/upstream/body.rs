@@ -14,13 +14,14 @@ use http_body::{Body, Frame, SizeHint};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::limits::DownloadRate;
 
-use super::error::UpstreamError;
+use super::error::{FailureReason, UpstreamError};
 use super::http1::body::Http1ResponseBody;
 use super::http2::body::Http2ResponseBody;
 use super::substitution::Substitution;
 use super::throttle::Throttle;
 use super::upgraded::Upgraded;
 use super::upload_body::UploadBody;
+use crate::exchange::buffered::{Buffered, OpenFile};
 
 /// Bytes of a discarded body that are read.
 const MAX_DRAINED: usize = 64 << 10;
@@ -32,6 +33,8 @@ pub enum ResponseBody<B> {
     Full(Bytes),
     Http1(Http1ResponseBody<B>),
     Http2(Box<Http2ResponseBody<B>>),
+    /// Read ahead of a slow client.
+    Buffered(Box<Buffered<Self, UpstreamError>>),
     /// Limited by `limit-rate`.
     Throttled(Box<(Self, Throttle)>),
     /// Changed by `sub_filter`.
@@ -41,16 +44,25 @@ pub enum ResponseBody<B> {
 }
 
 impl<B: UploadBody> ResponseBody<B> {
-    /// Sends the rest of the request body. Must be called while the client does not read the response, because some
-    /// clients send the whole request first.
+    /// Must be called while the client does not read the response. Sends the rest of the request body, because some
+    /// clients send the whole request first, and fills the buffer.
     pub fn drive_upload(&mut self, cx: &mut Context<'_>) {
         match self {
             Self::Http1(body) => body.drive_upload(cx),
             Self::Http2(body) => body.drive_upload(cx),
+            Self::Buffered(buffered) => {
+                // Without room, the backend waits for the client.
+                let _ = buffered.poll_fill(cx);
+                buffered.source.iter_mut().for_each(|source| source.drive_upload(cx));
+            }
             Self::Throttled(throttled) => throttled.0.drive_upload(cx),
             Self::Substituted(substituted) => substituted.0.drive_upload(cx),
             Self::Empty | Self::Full(_) | Self::Upgraded(_) => {}
         }
+    }
+
+    pub fn buffer(&mut self, open: Box<OpenFile>) {
+        *self = Self::Buffered(Box::new(Buffered::new(mem::replace(self, Self::Empty), None, open)));
     }
 
     /// Limits the rate. Tunnels are not limited.
@@ -82,6 +94,9 @@ impl<B: UploadBody> ResponseBody<B> {
         let is_sent = match &mut self {
             Self::Http1(body) => body.release_request(),
             Self::Http2(body) => body.release_request(),
+            Self::Buffered(buffered) => {
+                return buffered.source.take().unwrap_or(Self::Empty).discard(deadlines);
+            }
             Self::Throttled(throttled) => {
                 return mem::replace(&mut throttled.0, Self::Empty).discard(deadlines);
             }
@@ -128,6 +143,8 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             }
             Self::Http1(body) => body.poll_frame(cx),
             Self::Http2(body) => body.poll_frame(cx),
+            Self::Buffered(buffered) => buffered
+                .poll_frame(cx, |error| UpstreamError::new(FailureReason::BodyTruncated).caused_by(error)),
             Self::Substituted(substituted) => substituted.1.poll_frame(cx, &mut substituted.0),
             Self::Throttled(throttled) => {
                 let (body, throttle) = &mut **throttled;
@@ -154,6 +171,7 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             Self::Full(data) => data.is_empty(),
             Self::Http1(body) => body.is_end_stream(),
             Self::Http2(body) => body.is_end_stream(),
+            Self::Buffered(buffered) => buffered.is_end_stream(),
             Self::Substituted(substituted) => substituted.1.is_end_stream(),
             Self::Throttled(throttled) => throttled.1.rest.is_empty() && throttled.0.is_end_stream(),
         }
@@ -165,6 +183,7 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             Self::Full(data) => SizeHint::with_exact(data.len() as u64),
             Self::Http1(body) => body.size_hint(),
             Self::Http2(body) => body.size_hint(),
+            Self::Buffered(buffered) => buffered.size_hint(),
             Self::Substituted(_) => SizeHint::default(),
             Self::Throttled(throttled) => {
                 let (mut hint, rest) = (throttled.0.size_hint(), throttled.1.rest.len() as u64);

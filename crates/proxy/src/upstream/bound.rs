@@ -14,7 +14,7 @@ use std::sync::Arc;
 use http::header::{AUTHORIZATION, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, WWW_AUTHENTICATE};
 use portcullis_base::fields::Fields;
 use portcullis_base::message::Response;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 
 use super::choice::Preference;
 use super::head::OutgoingHead;
@@ -53,8 +53,8 @@ pub struct Binding<'a> {
 
 /// Prefers the endpoint of the login to the usual choice.
 struct SelectedEndpoints<'a> {
-    cluster: &'a Cluster,
-    of_login: Option<usize>,
+    key: &'a Arc<ClusterKey>,
+    of_login: Option<Endpoint>,
     otherwise: Option<&'a dyn Preference>,
 }
 
@@ -72,7 +72,7 @@ impl<'a> Binding<'a> {
             return None;
         }
         let owner = owner.map(|owner| &**owner.0.get_or_init(Box::default));
-        let backend = SelectedEndpoints { cluster, of_login: None, otherwise: preference };
+        let backend = SelectedEndpoints { key: &cluster.key, of_login: None, otherwise: preference };
         let proxied = proxied_client(&head.parts.headers, head.client_fields);
         Self { owner, backend, proxied, has_credentials }.with_endpoint()
     }
@@ -83,16 +83,14 @@ impl<'a> Binding<'a> {
             let logins = owner.borrow();
             let may_follow = |login: &&Login| self.proxied.is_none() && !login.pools.is_empty();
             let login = logins.iter().find(|login| self.is_for(login));
-            self.backend.of_login =
-                login.filter(|login| self.has_credentials || may_follow(login)).and_then(|login| {
-                    self.backend.cluster.endpoints.iter().position(|known| **known == login.key.endpoint)
-                });
+            let login = login.filter(|login| self.has_credentials || may_follow(login));
+            self.backend.of_login = login.map(|login| login.key.endpoint.clone());
         }
         (self.has_credentials || self.backend.of_login.is_some()).then(|| Box::new(self))
     }
 
     fn is_for(&self, login: &Login) -> bool {
-        login.backend == self.backend.cluster.key && login.proxied == self.proxied
+        login.backend == *self.backend.key && login.proxied == self.proxied
     }
 
     pub fn preference(&self) -> Option<&dyn Preference> {
@@ -113,7 +111,7 @@ impl<'a> Binding<'a> {
         if logins.len() >= MAX_LOGINS {
             logins.remove(0);
         }
-        let (backend, pools) = (self.backend.cluster.key.clone(), create());
+        let (backend, pools) = (self.backend.key.clone(), create());
         logins.push(Login { backend, proxied: self.proxied.clone(), key: key.clone(), pools: pools.clone() });
         Some(pools)
     }
@@ -128,9 +126,17 @@ impl<'a> Binding<'a> {
 
 impl Preference for SelectedEndpoints<'_> {
     fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize> {
-        self.of_login.filter(|at| !tried(*at)).or_else(|| match self.otherwise {
+        let of_login = cluster.endpoints.iter().position(|it| Some(&**it) == self.of_login.as_ref());
+        of_login.filter(|at| !tried(*at)).or_else(|| match self.otherwise {
             Some(preference) => preference.choose(cluster, tried),
-            None => (0..cluster.endpoints.len()).find(|at| !tried(*at)).or(self.of_login),
+            None => {
+                let turn = cluster.pick()?;
+                (turn..cluster.endpoints.len())
+                    .chain(0..turn)
+                    .find(|at| !tried(*at))
+                    .or(of_login)
+                    .or(Some(turn))
+            }
         })
     }
 }

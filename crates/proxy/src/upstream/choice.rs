@@ -104,8 +104,8 @@ impl<'a> Choice<'a> {
         }
     }
 
-    pub fn namespace(&self) -> &'a Arc<str> {
-        &self.cluster.key.service.namespace
+    pub fn health(&self) -> Option<&'a EndpointHealth> {
+        self.cluster.health(self.at).map(Arc::as_ref)
     }
 
     /// Whether the endpoint was unhealthy when it was selected.
@@ -167,6 +167,11 @@ impl Attempts {
     /// For a connection that is relayed as bytes. It has no outcome, so it is never a sample or a probe.
     pub fn relayed() -> Self {
         Self { is_relayed: true, ..Self::default() }
+    }
+
+    /// For a newer form of the cluster, whose endpoints have other positions.
+    pub fn forget_endpoints(&mut self) {
+        (self.last, self.earlier) = (None, Vec::new());
     }
 
     pub fn has_untried(&self, cluster: &Cluster) -> bool {

@@ -235,6 +235,8 @@ pub enum FailureReason {
     ResponseHeadTooLarge,
     /// The backend closed the connection before the response body was complete.
     BodyTruncated,
+    /// A response without a length or chunks has ended without `close_notify`.
+    UncertainEnd,
     /// An HTTP/2 stream or connection error.
     Http2,
 }
@@ -274,7 +276,7 @@ impl FailureReason {
             Self::ReadTimeout => "upstream_timeout",
             Self::InvalidResponse(_) => "upstream_invalid_response",
             Self::ResponseHeadTooLarge => "upstream_response_head_too_large",
-            Self::BodyTruncated => "upstream_body_truncated",
+            Self::BodyTruncated | Self::UncertainEnd => "upstream_body_truncated",
             Self::Http2 => "upstream_http2",
         }
     }
@@ -319,6 +321,7 @@ impl FailureReason {
             | Self::InvalidResponse(_)
             | Self::ResponseHeadTooLarge
             | Self::BodyTruncated
+            | Self::UncertainEnd
             | Self::Http2 => Phase::Response,
         }
     }
@@ -332,6 +335,7 @@ impl fmt::Display for FailureReason {
             Self::Denied(why) => write!(f, "{}: {}", self.name(), why.to_client()),
             Self::Exhausted(Exhausted::Backend) => write!(f, "{}: too many requests in flight", self.name()),
             Self::Exhausted(Exhausted::Memory) => write!(f, "{}: the gateway is overloaded", self.name()),
+            Self::UncertainEnd => write!(f, "{}: no close_notify (tolerant-http accepts that)", self.name()),
             _ => f.write_str(self.name()),
         }
     }

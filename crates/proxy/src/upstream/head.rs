@@ -1,5 +1,6 @@
 //! Request head for a backend, for HTTP/1 and HTTP/2.
 
+use http::header::CONTENT_LENGTH;
 use portcullis_base::message::RequestParts;
 use portcullis_snapshot::hosts::Persistence;
 
@@ -16,4 +17,14 @@ pub struct OutgoingHead<'a> {
     pub persistence: Persistence,
     /// Field names keep their case over HTTP/1.
     pub keeps_case: bool,
+    /// `tolerant-http` applies to the response.
+    pub is_tolerant: bool,
+}
+
+impl OutgoingHead<'_> {
+    /// Whether the client sent `Content-Length: 0`, which its signature may cover.
+    #[inline]
+    pub fn states_no_body(&self) -> bool {
+        self.parts.headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0")
+    }
 }

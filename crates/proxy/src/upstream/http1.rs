@@ -33,7 +33,7 @@ use super::error::{FailureReason, UpstreamError};
 use super::head::OutgoingHead;
 use super::pool::Stack;
 use super::replay::AttemptBody;
-use super::timer::{CONTINUE_TIMEOUT, ExchangeTimer, Timeouts};
+use super::timer::{ExchangeTimer, Patience};
 use super::upgraded::Upgraded;
 use super::upload_body::UploadBody;
 use crate::exchange::chunked::ChunkDecoder;
@@ -49,7 +49,7 @@ pub async fn send<B: UploadBody>(
     stack: Rc<Stack>,
     request: OutgoingHead<'_>,
     body: AttemptBody<B>,
-    timeouts: Timeouts,
+    patience: &Patience<'_>,
     deadlines: &Deadlines,
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
     let framing = request::RequestFraming::of(&body);
@@ -58,40 +58,49 @@ pub async fn send<B: UploadBody>(
     if request.keeps_case {
         respell(&mut connection.output.head, request.parts.extensions.get());
     }
+    let expectation = if expect { patience.expectation(deadlines) } else { None };
     let mut exchange = Http1Exchange {
-        upload: Http1Upload::new(body, framing, expect, connection.reused),
+        upload: Http1Upload::new(body, framing, expectation.is_some(), connection.is_reused()),
         connection,
-        timer: ExchangeTimer::new(deadlines.deadline(timeouts.read), timeouts),
+        timer: ExchangeTimer::new(deadlines, patience.timeouts),
         stack,
         send_error: None,
     };
     let mut pending = PendingHead {
         method: &request.parts.method,
-        reader: HeadReader::new(request.keeps_case),
+        reader: HeadReader::new(request.keeps_case, request.is_tolerant),
         interim: 0,
         has_started: false,
         sink: request.interim,
-        expectation: expect.then(|| deadlines.deadline(CONTINUE_TIMEOUT)),
+        expectation,
+        patience,
     };
     let mut head = match poll_fn(|cx| exchange.poll_head(&mut pending, cx)).await {
         Ok(head) => head,
-        Err(error) => return Err(error.on_connection(exchange.connection.reused)),
+        Err(error) => return Err(error.on_connection(exchange.connection.is_reused())),
     };
     let mut response = if head.status == StatusCode::SWITCHING_PROTOCOLS {
-        upgrade(exchange, head, request.parts, timeouts.read)?
+        upgrade(exchange, head, request.parts, patience.timeouts.read)?
     } else {
         if request.persistence != Persistence::KeepAlive {
             head.keep_alive = None;
         }
-        respond(exchange, head)
+        respond(exchange, head, request.is_tolerant)
     };
     if let Some(received) = pending.reader.received.take() {
         response.extensions_mut().insert(*received);
     }
+    if let Some(phrase) = pending.reader.phrase.take() {
+        response.extensions_mut().insert(*phrase);
+    }
     Ok(response)
 }
 
-fn respond<B: UploadBody>(mut exchange: Http1Exchange<B>, head: ResponseHead) -> Response<ResponseBody<B>> {
+fn respond<B: UploadBody>(
+    mut exchange: Http1Exchange<B>,
+    head: ResponseHead,
+    is_tolerant: bool,
+) -> Response<ResponseBody<B>> {
     let ResponseHead { status, headers, framing, keep_alive } = head;
     let input = &mut exchange.connection.input;
     let body = match framing {
@@ -115,7 +124,7 @@ fn respond<B: UploadBody>(mut exchange: Http1Exchange<B>, head: ResponseHead) ->
             ResponseBody::Http1(Http1ResponseBody::new(exchange, decoder, keep_alive))
         }
         ResponseFraming::Close => {
-            ResponseBody::Http1(Http1ResponseBody::new(exchange, BodyDecoder::Close, None))
+            ResponseBody::Http1(Http1ResponseBody::new(exchange, BodyDecoder::Close { is_tolerant }, None))
         }
     };
     let mut response = Response::new(body);

@@ -1,7 +1,6 @@
 //! Keeps the idle connections of all pools within their part of the limit on open files.
 
 use std::rc::Weak;
-use std::sync::Arc;
 
 use super::Upstream;
 use super::error::UpstreamError;
@@ -16,17 +15,13 @@ impl Upstream {
 
     /// Opens a connection. Only new connections need descriptors, so idle ones are counted here, and only from time to
     /// time.
-    pub(super) async fn dial(
-        &self,
-        key: &PoolKey,
-        namespace: &Arc<str>,
-    ) -> Result<BackendStream, UpstreamError> {
+    pub(super) async fn dial(&self, key: &PoolKey) -> Result<BackendStream, UpstreamError> {
         let interval = self.max_idle / 4;
         if self.opened.replace(self.opened.get() + 1) >= interval {
             self.opened.set(1);
             self.close_idle_above(self.max_idle - interval);
         }
-        self.connector.connect(key, namespace).await
+        self.connector.connect(key).await
     }
 
     /// Any client can leave connections for logins, so these keep at most half.

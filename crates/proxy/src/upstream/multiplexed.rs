@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use ahash::AHashMap;
 use portcullis_net::deadlines::{Deadlines, Tick};
+use portcullis_settings::dialect::Lifetime;
 
 use self::connection::SharedConnection;
 use self::lease::Lease;
@@ -35,6 +36,7 @@ pub struct MultiplexedPool<K> {
     hosts: RefCell<AHashMap<K, Rc<Host>>>,
     deadlines: Deadlines,
     idle_timeout: Cell<Duration>,
+    lifetime: Cell<Lifetime>,
 }
 
 #[derive(Default)]
@@ -55,10 +57,12 @@ impl Host {
 
 impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
     pub fn new(idle_timeout: Duration, deadlines: Deadlines) -> Self {
-        Self { hosts: RefCell::default(), deadlines, idle_timeout: Cell::new(idle_timeout) }
+        let (idle_timeout, lifetime) = (Cell::new(idle_timeout), Cell::new(Lifetime::UNLIMITED));
+        Self { hosts: RefCell::default(), deadlines, idle_timeout, lifetime }
     }
 
-    pub fn set_idle_timeout(&self, idle_timeout: Duration) {
+    pub fn set_limits(&self, idle_timeout: Duration, lifetime: Lifetime) {
+        self.lifetime.set(lifetime);
         self.idle_timeout.set(idle_timeout);
     }
 
@@ -76,7 +80,8 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
         let host = self.host(key);
         let find = || {
             let mut connections = host.connections.borrow_mut();
-            connections.retain(|connection| connection.is_open());
+            // One that has outlived its time closes with its last stream.
+            connections.retain(|it| it.is_open() && !it.has_outlived(self.lifetime.get()));
             let now = self.deadlines.now();
             let may_share = !host.is_isolated(now);
             let is_free =

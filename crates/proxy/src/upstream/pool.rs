@@ -13,6 +13,7 @@ use std::time::Duration;
 use ahash::AHashMap;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_settings::Settings;
+use portcullis_settings::dialect::Lifetime;
 use portcullis_snapshot::clusters::Endpoint;
 use portcullis_tls::client::ClientTls;
 use portcullis_tls::hbone_client::Via;
@@ -62,6 +63,7 @@ pub struct PoolLimits {
     pub idle_timeout: Duration,
     /// Spare connections of all endpoints together. 0 disables the pool.
     pub max_idle: usize,
+    pub lifetime: Lifetime,
 }
 
 impl PoolLimits {
@@ -69,13 +71,14 @@ impl PoolLimits {
         Self {
             idle_timeout: settings.upstream_keepalive_timeout,
             max_idle: settings.upstream_keepalive_connections,
+            lifetime: settings.upstream_lifetime(),
         }
     }
 }
 
 impl Default for PoolLimits {
     fn default() -> Self {
-        Self { idle_timeout: Duration::from_secs(60), max_idle: 320 }
+        Self { idle_timeout: Duration::from_secs(60), max_idle: 320, lifetime: Lifetime::UNLIMITED }
     }
 }
 
@@ -115,7 +118,11 @@ impl Pool {
     }
 
     pub fn bound(idle_timeout: Duration, deadlines: Deadlines) -> Self {
-        Self::with(PoolLimits { idle_timeout, max_idle: MAX_BOUND_SPARE }, deadlines, true)
+        Self::with(
+            PoolLimits { idle_timeout, max_idle: MAX_BOUND_SPARE, lifetime: Lifetime::UNLIMITED },
+            deadlines,
+            true,
+        )
     }
 
     fn with(limits: PoolLimits, deadlines: Deadlines, is_bound: bool) -> Self {
@@ -185,7 +192,7 @@ impl Stack {
             }
             let Idle { mut connection, since, keep_alive } = self.change(Vec::pop)?;
             let fresh = self.shared.age(since) < keep_alive.min(self.shared.limits.get().idle_timeout);
-            if fresh && connection.is_quiet(check) {
+            if fresh && !self.shared.is_spent(&connection) && connection.is_quiet(check) {
                 return Some(connection);
             }
         }
@@ -250,6 +257,12 @@ impl Stack {
 impl Shared {
     fn spare(&self) -> usize {
         self.idle.get() - self.endpoints.get()
+    }
+
+    #[inline]
+    fn is_spent(&self, connection: &UpstreamConnection) -> bool {
+        connection.queues.are_outgrown() && !self.is_bound
+            || self.limits.get().lifetime.is_over(connection.requests, || self.age(connection.opened))
     }
 
     fn age(&self, since: Tick) -> Duration {

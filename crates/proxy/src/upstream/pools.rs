@@ -22,7 +22,15 @@ impl Pools {
     }
 
     fn with(http1: Pool, deadlines: &Deadlines) -> Self {
-        Self { http2: MultiplexedPool::new(http1.limits().idle_timeout, deadlines.clone()), http1 }
+        let pools =
+            Self { http2: MultiplexedPool::new(http1.limits().idle_timeout, deadlines.clone()), http1 };
+        pools.set_limits(pools.http1.limits());
+        pools
+    }
+
+    pub fn set_limits(&self, limits: PoolLimits) {
+        self.http1.set_limits(limits);
+        self.http2.set_limits(limits.idle_timeout, limits.lifetime);
     }
 
     /// Closes connections that were idle for too long.

@@ -1,7 +1,6 @@
 //! Connections to backends without HTTP.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_snapshot::clusters::{Cluster, Endpoint};
@@ -10,6 +9,7 @@ use portcullis_tls::hbone_client::Via;
 use tokio::net::UdpSocket;
 
 use super::choice::{Attempts, Choice};
+use super::connect::needs_address;
 use super::error::{FailureReason, UpstreamError};
 use super::pool::{PoolKey, PoolProtocol, TlsIdentity};
 use super::retries::Retries;
@@ -26,12 +26,13 @@ impl Upstream {
         retries: Retries<'_>,
         admit: &Admit<'_>,
     ) -> Result<BackendStream, UpstreamError> {
-        let mut tried = Attempts::relayed();
+        let (cluster, mut tried) = (&*self.live(cluster, timeout, admit).await?, Attempts::relayed());
         loop {
             let Some(choice) = tried.next(cluster, None) else {
                 return Err(FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into());
             };
             let via = admit(choice.endpoint)?.tunnel.filter(|_| tls.is_none());
+            self.connector.check(choice.endpoint)?;
             let tls = tls.map(|it| TlsIdentity {
                 tls: it.tls.clone(),
                 server_name: it.name.clone().unwrap_or_default(),
@@ -60,11 +61,11 @@ impl Upstream {
     ) -> Result<BackendStream, UpstreamError> {
         let key =
             PoolKey { endpoint: Endpoint::Address(address), tls: None, protocol: PoolProtocol::Opaque, via };
-        let connected = self.deadlines.timeout(timeout, self.dial(&key, &Arc::default())).await;
+        let connected = self.deadlines.timeout(timeout, self.dial(&key)).await;
         connected.map_err(|_| FailureReason::ConnectTimeout)?
     }
 
-    /// Opens a UDP socket for the next endpoint of `cluster`. Only datagrams show whether it is reachable, so the caller
+    /// Opens a UDP socket for the next endpoint of the [live](Self::live) `cluster`. Only datagrams show whether it is reachable, so the caller
     /// reports that to the choice.
     pub async fn open_datagrams<'a>(
         &self,
@@ -76,12 +77,8 @@ impl Upstream {
         };
         // Datagrams cannot use a tunnel.
         admit(choice.endpoint)?;
-        let address = self.connector.address_of(choice.endpoint, choice.namespace()).await;
-        let address = address.inspect_err(|error| {
-            if error.is_unreachable() {
-                choice.failed(error.reason);
-            }
-        })?;
+        self.connector.check(choice.endpoint)?;
+        let address = choice.endpoint.addresses().next().ok_or_else(|| needs_address("UDP"))?;
         let any = match address {
             SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
             SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),

@@ -1,37 +1,51 @@
-//! Resolves the names of endpoints. In a cluster, the [address rule](portcullis_snapshot::address_rule) judges the result
-//! for names that a tenant wrote. Connections are only opened to the judged addresses, so DNS rebinding has no effect.
+//! Keeps the addresses of the backends that are names. Requests renew them, so an unused name costs nothing.
+//!
+//! In a cluster, the [address rule](portcullis_snapshot::address_rule) judges each answer for a name that a tenant
+//! wrote. Connections are only opened to the judged addresses, so DNS rebinding has no effect.
+
+#[cfg(test)]
+mod tests;
 
 use std::cell::RefCell;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ahash::AHashMap;
 use arc_swap::ArcSwap;
-use futures_util::FutureExt;
-use futures_util::future::{LocalBoxFuture, Shared};
+use futures_util::future::LocalBoxFuture;
+use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_base::outgoing::lookup::addresses_blocking;
-use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_net::interfaces;
 use portcullis_snapshot::address_rule::{Reserved, judge};
+use portcullis_snapshot::clusters::balancing::Balancing;
+use portcullis_snapshot::clusters::resolution::{Answer, Unresolved};
+use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::endpoint_health::{FailureKind, Moment};
 use portcullis_snapshot::endpoint_host::EndpointHost;
+use tokio::sync::OwnedMutexGuard;
 use tokio::task::{spawn_blocking, spawn_local};
+use tokio::time::timeout;
 
+use super::dns::{self, Found, LookupError};
 use super::error::{FailureReason, UpstreamError};
 use crate::exchange::budgets::Exhausted;
 use crate::exchange::budgets::shares::Shares;
 
-/// How long a DNS result is cached. The resolver of the operating system does not return its TTL.
-const NAME_LIFETIME: Duration = Duration::from_secs(5);
-/// When full, the cache is cleared.
+/// Bounds for the TTL. That of Docker's DNS is 10 minutes, although containers change their address at any time.
+const MIN_TTL: Duration = Duration::from_secs(1);
+const MAX_TTL: Duration = Duration::from_secs(30);
+/// Requests use an answer this long after its expiry, while it is renewed. Later ones wait for the lookup.
+const GRACE: Duration = Duration::from_secs(2);
+/// They wait at most this long, and then use the old answer until the lookup ends.
+const PATIENCE: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Names of URLs. When full, the table is cleared.
 const MAX_NAMES: usize = 1024;
-/// Concurrent lookups, of which a namespace gets 64. Each blocks a thread and cannot be cancelled.
+/// Concurrent lookups, of which a namespace gets 64.
 const MAX_LOOKUPS: usize = 80;
-
-type Name = (EndpointHost, u16);
-type Found = Result<Result<Rc<[SocketAddr]>, Reserved>, Rc<io::Error>>;
 
 /// The ways to the API server, shared by all workers.
 #[derive(Default)]
@@ -42,154 +56,175 @@ pub struct ApiServerAddresses {
     pub listed: ArcSwap<Vec<SocketAddr>>,
 }
 
+/// Whether policies can apply to an address. Names must not lead to such addresses, because the request was authorized
+/// for the name only.
+pub type IsProtected = dyn Fn(IpAddr) -> bool;
+type Source = dyn Fn(EndpointHost, u16) -> LocalBoxFuture<'static, Result<Found, LookupError>>;
+
 /// One per worker.
 pub struct Resolver {
-    deadlines: Deadlines,
-    names: Rc<RefCell<AHashMap<Name, Resolved>>>,
-    /// Requests for the same name share a lookup.
-    lookups: Rc<RefCell<AHashMap<Name, Lookup>>>,
+    source: Rc<Source>,
+    /// The backends of URLs, by namespace.
+    named: RefCell<AHashMap<(Arc<str>, Endpoint), Cluster>>,
     shares: Shares,
+    pub is_protected: Rc<IsProtected>,
     /// `None` outside a cluster, where all addresses are allowed.
     pub api_server: Option<Arc<ApiServerAddresses>>,
 }
 
-type Lookup = Shared<LocalBoxFuture<'static, Found>>;
-
-struct Resolved {
-    addresses: Result<Rc<[SocketAddr]>, Reserved>,
-    at: Tick,
-}
-
-impl Resolver {
-    pub fn new(deadlines: Deadlines) -> Self {
+impl Default for Resolver {
+    fn default() -> Self {
         Self {
-            deadlines,
-            names: Rc::default(),
-            lookups: Rc::default(),
+            source: Rc::new(|host, port| Box::pin(async move { dns::look_up(&host, port).await })),
+            named: RefCell::default(),
             shares: Shares::default(),
+            is_protected: Rc::new(|_| false),
             api_server: None,
         }
     }
+}
 
-    /// Returns the addresses of `host` that may be used. A lookup counts for `namespace`.
-    pub async fn resolve(
-        &self,
-        host: &EndpointHost,
-        port: u16,
-        namespace: &Arc<str>,
-    ) -> Result<Rc<[SocketAddr]>, UpstreamError> {
-        let refused = |reserved| FailureReason::AddressRefused(reserved).into();
-        let (name, now) = ((host.clone(), port), self.deadlines.now());
-        if let Some(known) = self.names.borrow().get(&name)
-            && now.since(known.at) < NAME_LIFETIME
-        {
-            return known.addresses.clone().map_err(refused);
+impl Resolver {
+    /// The backend for a URL of `owner`. Those of one namespace share their addresses.
+    pub fn backend_of(&self, owner: &ObjectName, endpoint: &Endpoint, ejects: bool) -> Cluster {
+        let key =
+            Arc::new(ClusterKey { service: owner.clone(), port: ServicePortRef::First, by_service: false });
+        let new = || Cluster::new(key.clone(), [Arc::new(endpoint.clone())], None);
+        let mut named = self.named.borrow_mut();
+        if named.len() >= MAX_NAMES {
+            named.clear();
         }
-        let api_server = self.api_server.clone().filter(|_| host.is_of_tenant());
-        let host = host.clone();
-        let lookup = self.join(name, namespace, move || look_up(&host, port, api_server.as_deref()))?;
-        let copy = |error: Rc<io::Error>| {
-            error
-                .raw_os_error()
-                .map_or_else(|| io::Error::other(error.to_string()), io::Error::from_raw_os_error)
-        };
-        let found = lookup.await;
-        found
-            .map_err(|error| UpstreamError::new(FailureReason::NameNotFound).caused_by(copy(error)))?
-            .map_err(refused)
+        let shared = named.entry((owner.namespace.clone(), endpoint.clone())).or_insert_with(new);
+        new().resolved_like(shared).with_balancing(Balancing { ejects, ..Balancing::default() })
     }
 
-    /// Returns the open lookup of `name`, or starts one. It continues without requests, as its thread does.
-    fn join(
-        &self,
-        name: Name,
-        namespace: &Arc<str>,
-        look_up: impl FnOnce() -> io::Result<Result<Vec<SocketAddr>, Reserved>> + Send + 'static,
-    ) -> Result<Lookup, FailureReason> {
-        if let Some(open) = self.lookups.borrow().get(&name) {
-            return Ok(open.clone());
+    /// The addresses of the name of `cluster`, unless a request must [wait](Self::resolve) for them. Starts a lookup if
+    /// one is due.
+    pub fn current(&self, cluster: &Cluster) -> Option<Arc<Cluster>> {
+        let (.., resolution) = cluster.name()?;
+        let (answer, now) = (resolution.answer.load(), Moment::now());
+        let (answer, addresses) = answer.as_ref().and_then(|it| Some((it, it.addresses.as_ref().ok()?)))?;
+        if is_due(answer, now)
+            && let Ok(lock) = resolution.lookup.clone().try_lock_owned()
+        {
+            self.renew(cluster, lock);
         }
-        let share = self
-            .shares
-            .take(namespace, 1, MAX_LOOKUPS)
-            .ok_or(FailureReason::Exhausted(Exhausted::Backend))?;
-        let (names, lookups, key, at) =
-            (self.names.clone(), self.lookups.clone(), name.clone(), self.deadlines.now());
-        let lookup = async move {
-            let found = spawn_blocking(look_up).await.unwrap_or_else(|error| Err(error.into()));
-            drop(share);
-            lookups.borrow_mut().remove(&key);
-            let addresses = found?.map(Rc::from);
-            let mut names = names.borrow_mut();
-            if names.len() >= MAX_NAMES {
-                names.clear();
+        (now < answer.expires.after(GRACE)).then(|| addresses.clone())
+    }
+
+    /// Waits for a lookup, unless the answer is valid. `cluster` must have a name.
+    pub async fn resolve(&self, cluster: &Cluster) -> Result<Arc<Cluster>, UpstreamError> {
+        let (.., resolution) = cluster.name().ok_or(FailureReason::NameNotFound)?;
+        let lock = resolution.lookup.clone().lock_owned().await;
+        if resolution.answer.load().as_ref().is_none_or(|answer| is_due(answer, Moment::now())) {
+            self.renew(cluster, lock);
+            drop(resolution.lookup.lock().await);
+        }
+        match resolution.answer.load().as_ref().map(|answer| &answer.addresses) {
+            Some(Ok(addresses)) => Ok(addresses.clone()),
+            Some(Err(Unresolved::NotFound(cause))) => {
+                Err(UpstreamError::new(FailureReason::NameNotFound).caused_by(&**cause))
             }
-            names.insert(key, Resolved { addresses: addresses.clone(), at });
-            Ok(addresses)
+            Some(Err(Unresolved::Refused(reserved))) => Err(FailureReason::AddressRefused(*reserved).into()),
+            None => Err(FailureReason::Exhausted(Exhausted::Backend).into()),
+        }
+    }
+
+    /// Starts a lookup, unless the namespace has too many. It continues without requests.
+    fn renew(&self, cluster: &Cluster, lock: OwnedMutexGuard<()>) {
+        let Some((host, port, _)) = cluster.name() else { return };
+        let Some(share) = self.shares.take(&cluster.key.service.namespace, 1, MAX_LOOKUPS) else { return };
+        let api_server = self.api_server.clone().filter(|_| host.is_of_tenant());
+        let (found, is_protected) = ((self.source)(host.clone(), port), self.is_protected.clone());
+        let lookup = async move {
+            let _share = share;
+            let found = timeout(LOOKUP_TIMEOUT, found).await;
+            let Found { addresses, ttl } =
+                found.unwrap_or_else(|_| Err(LookupError::Failed("no response".into())))?;
+            let mut addresses = match api_server {
+                None => Ok(addresses),
+                Some(api_server) => {
+                    let judged = spawn_blocking(move || permitted(addresses, &api_server)).await;
+                    judged
+                        .unwrap_or_else(|error| Err(error.into()))
+                        .map_err(|it| LookupError::Failed(it.to_string()))?
+                }
+            };
+            // If none were left, connecting reports the denial.
+            if let Ok(addresses) = &mut addresses
+                && !addresses.iter().all(|address| is_protected(address.ip()))
+            {
+                addresses.retain(|address| !is_protected(address.ip()));
+            }
+            Ok((addresses, ttl))
         };
-        let lookup = lookup.boxed_local().shared();
-        self.lookups.borrow_mut().insert(name, lookup.clone());
-        spawn_local(lookup.clone());
-        Ok(lookup)
+        spawn_local(publish(cluster.detached(), lookup, lock));
     }
 }
 
-/// Blocks. With `api_server`, omits the addresses that the rule refuses; the inner error means that none is left.
-fn look_up(
-    host: &str,
-    port: u16,
-    api_server: Option<&ApiServerAddresses>,
-) -> io::Result<Result<Vec<SocketAddr>, Reserved>> {
-    let mut found = addresses_blocking(host, port)?;
-    let Some(ApiServerAddresses { configured, listed }) = api_server else { return Ok(Ok(found)) };
+/// If no address accepts connections, the name has probably moved before the end of its TTL.
+fn is_due(answer: &Answer, now: Moment) -> bool {
+    let is_unreachable = |cluster: &Arc<Cluster>| {
+        cluster.failing().filter(|(_, failure)| failure.kind != FailureKind::Ejected).count()
+            == cluster.endpoints.len()
+    };
+    now >= answer.expires
+        || now >= answer.received.after(MIN_TTL) && answer.addresses.as_ref().is_ok_and(is_unreachable)
+}
+
+type Judged = Result<Vec<SocketAddr>, Reserved>;
+
+/// Stores the result of `lookup` as the answer for `cluster`. Known addresses outlive a failure.
+async fn publish(
+    cluster: Cluster,
+    lookup: impl Future<Output = Result<(Judged, Duration), LookupError>>,
+    lock: OwnedMutexGuard<()>,
+) {
+    let Some((host, _, resolution)) = cluster.name() else { return };
+    let store = |addresses, ttl| {
+        let now = Moment::now();
+        resolution.answer.store(Some(Arc::new(Answer { addresses, received: now, expires: now.after(ttl) })));
+    };
+    let known = || resolution.answer.load().as_ref().and_then(|answer| answer.addresses.clone().ok());
+    let (mut lookup, mut lock) = (Box::pin(lookup), Some(lock));
+    let outcome = match timeout(PATIENCE, &mut lookup).await {
+        Ok(outcome) => outcome,
+        Err(_) => {
+            if let Some(known) = known() {
+                let end = Moment::now().after(LOOKUP_TIMEOUT);
+                resolution.answer.store(Some(Arc::new(Answer {
+                    addresses: Ok(known),
+                    received: end,
+                    expires: end,
+                })));
+                drop(lock.take());
+            }
+            lookup.await
+        }
+    };
+    match (outcome, known()) {
+        (Ok((addresses, ttl)), _) => {
+            let addresses = addresses.map(|addresses| Arc::new(cluster.resolved_to(host, &addresses)));
+            store(addresses.map_err(Unresolved::Refused), ttl.clamp(MIN_TTL, MAX_TTL));
+        }
+        (Err(error @ LookupError::Failed(_)), Some(known)) => {
+            let (backend, name) = (&cluster.key, &**host);
+            tracing::warn!(%backend, name, %error, "cannot resolve a name, so its last addresses stay in use");
+            store(Ok(known), GRACE);
+        }
+        (Err(error), _) => store(Err(Unresolved::NotFound(error.to_string().into())), MIN_TTL),
+    }
+}
+
+/// Blocks. Omits the addresses that the rule refuses; the inner error means that none is left.
+fn permitted(mut found: Vec<SocketAddr>, api_server: &ApiServerAddresses) -> io::Result<Judged> {
+    let ApiServerAddresses { configured, listed } = api_server;
     // Other ports cannot match, so their names need no lookup.
-    let configured = configured.iter().filter(|(_, of_server)| *of_server == port);
+    let configured = configured.iter().filter(|(_, port)| found.iter().any(|it| it.port() == *port));
     let mut api_server = Vec::clone(&listed.load());
-    api_server.extend(configured.filter_map(|(server, _)| addresses_blocking(server, port).ok()).flatten());
+    api_server
+        .extend(configured.filter_map(|(server, port)| addresses_blocking(server, *port).ok()).flatten());
     let (own, mut refusal) = (interfaces::addresses()?, None);
     found.retain(|address| judge(*address, &own, &api_server).inspect_err(|it| refusal = Some(*it)).is_ok());
     Ok(refusal.filter(|_| found.is_empty()).map_or(Ok(found), Err))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(flavor = "local")]
-    async fn slow_lookups_of_one_namespace_delay_no_other() {
-        let (resolver, gate) = (Resolver::new(Deadlines::new()), Arc::new(tokio::sync::RwLock::new(())));
-        let closed = gate.write().await;
-        let slow = |number: usize| {
-            let gate = gate.clone();
-            resolver.join((format!("{number}.test").into(), 80), &"slow".into(), move || {
-                drop(gate.blocking_read());
-                Err(io::ErrorKind::TimedOut.into())
-            })
-        };
-        assert!((0..1000).all(|_| slow(0).is_ok()), "requests for one name share its lookup");
-        let open: Vec<_> = (0..1000).map_while(|number| slow(number).ok()).collect();
-        assert_eq!(open.len(), 64);
-        assert!(resolver.resolve(&"192.0.2.1".into(), 80, &"other".into()).await.is_ok());
-        drop(closed);
-        for lookup in open {
-            assert!(lookup.await.is_err());
-        }
-        assert!(slow(64).is_ok());
-    }
-
-    /// Only looks up addresses in text form, and opens no connection.
-    #[test]
-    fn knows_the_api_server_from_the_configuration_and_from_its_service() {
-        let api_server = ApiServerAddresses {
-            configured: vec![("198.51.100.1".into(), 443)],
-            listed: Arc::new(vec![([198, 51, 100, 2], 6443).into()]).into(),
-        };
-        let refusal = |host, port| look_up(host, port, Some(&api_server)).unwrap().err();
-        assert_eq!(refusal("198.51.100.1", 443), Some(Reserved::ApiServer));
-        assert_eq!(refusal("198.51.100.2", 6443), Some(Reserved::ApiServer));
-        assert_eq!(refusal("198.51.100.2", 443), None);
-        for own in interfaces::addresses().unwrap() {
-            assert!(look_up(&own.to_string(), 80, Some(&api_server)).unwrap().is_err(), "{own}");
-        }
-    }
 }

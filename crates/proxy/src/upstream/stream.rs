@@ -1,12 +1,12 @@
 //! Connection to a backend: TCP, TLS, a Unix socket or an HBONE tunnel.
 
 use std::io::{self, IoSlice};
-use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use portcullis_net::liveness::Probe;
 use portcullis_net::relay::RelayStream;
 use portcullis_net::send_queue::{self, SendQueue, UNTRACKED};
 use portcullis_tls::client::SecuredStream;
@@ -15,6 +15,7 @@ use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
+use super::timer::Awaited;
 use super::tunnel::BackendTunnel;
 
 pub enum BackendStream {
@@ -26,24 +27,9 @@ pub enum BackendStream {
 }
 
 impl BackendStream {
-    pub fn peer(&self) -> Option<IpAddr> {
-        self.socket()?.peer_addr().ok().map(|address| address.ip())
-    }
-
     /// Whether new data could have to wait for that of other tunnels.
     pub fn is_congested(&self) -> bool {
         matches!(self, Self::Tunnel(tunnel) if tunnel.is_congested())
-    }
-
-    /// Returns the rest of a `timeout` that has passed, without the time in which data waited in the send queue or for
-    /// other tunnels.
-    pub fn time_left(&self, timeout: Duration) -> Duration {
-        match self {
-            Self::Tcp(tcp) => send_queue::time_left(tcp, timeout),
-            Self::Tls(secured) => send_queue::time_left(secured.tls.get_ref().0, timeout),
-            Self::Unix(_) => Duration::ZERO,
-            Self::Tunnel(tunnel) => tunnel.time_left(timeout),
-        }
     }
 
     /// Sends a TCP reset when the connection is dropped.
@@ -77,6 +63,22 @@ impl BackendStream {
         };
         let peeked = recv(socket, &mut [0; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT);
         matches!(peeked, Err(Errno::AGAIN | Errno::INTR))
+    }
+}
+
+impl Awaited for BackendStream {
+    fn time_left(&self, timeout: Duration) -> Duration {
+        match self {
+            Self::Tunnel(tunnel) => tunnel.lease.time_left(timeout),
+            _ => self.socket().map_or(Duration::ZERO, |socket| send_queue::time_left(socket, timeout)),
+        }
+    }
+
+    fn is_silent(&self) -> bool {
+        match self {
+            Self::Tunnel(tunnel) => tunnel.lease.is_silent(),
+            _ => self.socket().is_some_and(|socket| Probe::of(socket).is_silent()),
+        }
     }
 }
 

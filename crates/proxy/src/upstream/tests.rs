@@ -255,8 +255,8 @@ impl Service for Forwarder {
 
     fn limits(&self) -> ClientLimits {
         let hour = Duration::from_secs(3600);
-        let head = HeadLimits { bytes: 64 * 1024, fields: 100, keeps_case: false };
-        ClientLimits { head, header_timeout: hour, keep_alive: hour, body_timeout: hour }
+        let head = HeadLimits { bytes: 64 * 1024, fields: 100, keeps_case: false, is_tolerant: false };
+        ClientLimits { head, header_timeout: hour, keep_alive: hour, requests: u32::MAX, body_timeout: hour }
     }
 
     fn panicked(&self) {}

@@ -1,23 +1,56 @@
 //! Timeouts of an exchange with a backend, for HTTP/1 and HTTP/2.
 
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use portcullis_net::deadlines::{Deadline, Tick};
+use portcullis_net::deadlines::{Deadline, Deadlines, Tick};
+use portcullis_snapshot::endpoint_health::EndpointHealth;
 
-use super::error::{FailureReason, UpstreamError};
+use super::error::{FailureReason, Retry, UpstreamError};
 
 /// Interim responses that a backend may send immediately. One more is allowed per second, for backends that report
 /// progress.
 const INTERIM_AT_ONCE: u64 = 16;
-/// Time to wait for `100 Continue`, which some backends do not support. The same as in curl and Go.
-pub const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time to wait for `100 Continue`, which some backends do not support.
+const CONTINUE_TIMEOUT: Duration = Duration::from_millis(250);
+/// How often a request without a response checks whether its endpoint is gone.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Timeouts of a route.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
     pub send: Duration,
     pub read: Duration,
+}
+
+/// How long an attempt waits for its response head.
+pub struct Patience<'a> {
+    pub timeouts: Timeouts,
+    pub health: Option<&'a EndpointHealth>,
+    /// Whether the request can be repeated, and its endpoint has left the backend.
+    pub may_move: &'a dyn Fn() -> bool,
+}
+
+impl Patience<'_> {
+    /// The end of the wait for `100 Continue`. `None` if the endpoint sent none the last time.
+    pub fn expectation(&self, deadlines: &Deadlines) -> Option<Deadline> {
+        let is_ignored = self.health.is_some_and(|health| health.ignores_expect.load(Ordering::Relaxed));
+        (!is_ignored).then(|| deadlines.deadline(CONTINUE_TIMEOUT))
+    }
+
+    pub fn set_ignores_expect(&self, ignores: bool) {
+        self.health.into_iter().for_each(|health| health.ignores_expect.store(ignores, Ordering::Relaxed));
+    }
+}
+
+/// The connection or stream of an exchange.
+pub trait Awaited {
+    /// The rest of a `timeout` that has passed, without the time in which data waited in a queue.
+    fn time_left(&self, timeout: Duration) -> Duration;
+
+    /// Whether the host has stopped acknowledging.
+    fn is_silent(&self) -> bool;
 }
 
 /// Determines which timeout applies.
@@ -34,14 +67,25 @@ pub struct ExchangeTimer {
     deadline: Deadline,
     started_at: Tick,
     wait: Wait,
+    /// Start and length of the wait, if `deadline` is only the next check.
+    checked: Option<(Tick, Duration)>,
     timeouts: Timeouts,
     /// Data was received or sent since the last check.
     pub moved: bool,
 }
 
 impl ExchangeTimer {
-    pub fn new(deadline: Deadline, timeouts: Timeouts) -> Self {
-        Self { started_at: deadline.now(), deadline, wait: Wait::Client, timeouts, moved: true }
+    #[inline]
+    pub fn new(deadlines: &Deadlines, timeouts: Timeouts) -> Self {
+        let deadline = deadlines.deadline(CHECK_INTERVAL);
+        Self {
+            started_at: deadline.now(),
+            deadline,
+            wait: Wait::Client,
+            checked: None,
+            timeouts,
+            moved: true,
+        }
     }
 
     /// Fails if the backend has sent too many interim responses.
@@ -53,11 +97,13 @@ impl ExchangeTimer {
         Ok(())
     }
 
-    /// Ready after the timeout. `time_left` then returns the part of it that was spent waiting in a queue.
+    /// Ready after the timeout, or if the request can move from a host that is gone. `patience` is set until the head
+    /// of the response has arrived.
     pub fn poll(
         &mut self,
         wait: Wait,
-        time_left: impl Fn(Duration) -> Duration,
+        awaited: &impl Awaited,
+        patience: Option<&Patience<'_>>,
         cx: &mut Context<'_>,
     ) -> Poll<UpstreamError> {
         let (limit, reason) = match wait {
@@ -71,14 +117,84 @@ impl ExchangeTimer {
         if self.moved || self.wait != wait {
             self.moved = false;
             self.wait = wait;
-            self.deadline.reset(limit);
+            self.start(limit, patience.is_some());
         }
         loop {
             ready!(self.deadline.poll_passed(cx));
-            match time_left(limit) {
-                Duration::ZERO => return Poll::Ready(reason.into()),
-                left => self.deadline.reset(left),
+            if patience.is_some_and(|patience| (patience.may_move)() && awaited.is_silent()) {
+                let error = UpstreamError::new(FailureReason::Closed).retry(Retry::IfIdempotent);
+                return Poll::Ready(
+                    error.caused_by("the endpoint was removed, and its host does not respond"),
+                );
             }
+            let left = match self.checked {
+                Some((since, time)) => time.saturating_sub(self.deadline.now().since(since)),
+                None => match awaited.time_left(limit) {
+                    Duration::ZERO => return Poll::Ready(reason.into()),
+                    left => left,
+                },
+            };
+            self.start(left, patience.is_some());
+        }
+    }
+
+    #[inline]
+    fn start(&mut self, time: Duration, is_checked: bool) {
+        self.checked = (is_checked && time > CHECK_INTERVAL).then(|| (self.deadline.now(), time));
+        self.deadline.reset(if self.checked.is_some() { CHECK_INTERVAL } else { time });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    const TIMEOUTS: Timeouts = Timeouts { send: Duration::MAX, read: Duration::from_secs(61) };
+
+    struct Host {
+        is_silent: bool,
+    }
+
+    impl Awaited for Host {
+        fn time_left(&self, _: Duration) -> Duration {
+            Duration::ZERO
+        }
+
+        fn is_silent(&self) -> bool {
+            self.is_silent
+        }
+    }
+
+    #[test]
+    fn only_a_request_that_may_move_leaves_a_silent_host_early() {
+        for (may_move, is_silent, expected) in [
+            (true, true, (2, Retry::IfIdempotent)),
+            (true, false, (61, Retry::Never)),
+            (false, true, (61, Retry::Never)),
+        ] {
+            let (deadlines, may_move) = (Deadlines::new(), &|| may_move);
+            let patience = Patience { timeouts: TIMEOUTS, health: None, may_move };
+            let (mut timer, cx) =
+                (ExchangeTimer::new(&deadlines, TIMEOUTS), &mut Context::from_waker(Waker::noop()));
+            let ended = (0..1000).find_map(|tick| {
+                match timer.poll(Wait::Read, &Host { is_silent }, Some(&patience), cx) {
+                    Poll::Ready(error) => Some((tick / 10, error.retry)),
+                    Poll::Pending => deadlines.advance(1).and(None),
+                }
+            });
+            assert_eq!(ended, Some(expected));
+        }
+    }
+
+    #[test]
+    fn no_request_waits_for_an_endpoint_that_ignores_the_expectation() {
+        let (deadlines, health) = (Deadlines::new(), EndpointHealth::default());
+        let patience = Patience { timeouts: TIMEOUTS, health: Some(&health), may_move: &|| false };
+        for ignores in [false, true, false] {
+            patience.set_ignores_expect(ignores);
+            assert_eq!(patience.expectation(&deadlines).is_none(), ignores);
         }
     }
 }

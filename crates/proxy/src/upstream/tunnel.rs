@@ -14,6 +14,7 @@ use h2::{RecvStream, SendStream};
 use http::{Method, Request, StatusCode, Uri, Version};
 use portcullis_net::buffers::limit_unsent;
 use portcullis_net::deadlines::Deadlines;
+use portcullis_net::liveness::Probe;
 use portcullis_tls::hbone_client::Via;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -53,7 +54,7 @@ pub struct BackendTunnel {
     finished: bool,
     /// Bytes that were passed to h2.
     written: u64,
-    lease: Lease,
+    pub(super) lease: Lease,
 }
 
 impl Tunnels {
@@ -67,8 +68,9 @@ impl Tunnels {
         let connect = async || {
             let (tcp, address) = connect_address(key.proxy).await?;
             limit_unsent(&tcp);
+            let probe = Some(Probe::of(&tcp));
             let tls = via.connect(tcp, address.ip()).await?;
-            SharedConnection::establish(tls, None, STREAM_WINDOW, &self.deadlines).await.map_err(failed)
+            SharedConnection::establish(tls, probe, STREAM_WINDOW, &self.deadlines).await.map_err(failed)
         };
         let lease =
             self.connections.lease(&key, UploadSize::Unknown, Duration::MAX, |_| true, connect).await?;
@@ -113,11 +115,6 @@ impl BackendTunnel {
     /// Whether the socket is full, so that new data would wait for that of other tunnels.
     pub fn is_congested(&self) -> bool {
         self.lease.connection.is_congested(UploadSize::None)
-    }
-
-    /// Returns the rest of `timeout`, without the time in which data waited for other tunnels.
-    pub fn time_left(&self, timeout: Duration) -> Duration {
-        self.lease.time_left(timeout)
     }
 }
 

@@ -20,6 +20,11 @@ use super::shared::Worker;
 /// Pause before accepting again if the process has no free file descriptors.
 const OUT_OF_FILES_PAUSE: Duration = Duration::from_millis(100);
 
+/// After this many connections, a port with TLS lets the handshakes in progress go first.
+const BATCH: u32 = 32;
+/// The further pause if memory is scarce. The queue of the kernel still moves, whatever fills it.
+const BATCH_PAUSE: Duration = Duration::from_millis(50);
+
 /// Listening socket with its accept task.
 pub struct AcceptLoop {
     pub address: SocketAddr,
@@ -58,7 +63,13 @@ impl AcceptLoop {
 }
 
 async fn accept_all(worker: Rc<Worker>, listener: Rc<TcpListener>, kind: ListenerKind) {
-    loop {
+    for number in (1..=BATCH).cycle() {
+        if number == BATCH && kind.may_use_tls() {
+            worker.pace.take_turn().await;
+            if worker.has_many_handshakes() {
+                tokio::time::sleep(BATCH_PAUSE).await;
+            }
+        }
         while worker.is_full() {
             // If no connection is idle, new ones wait in the kernel's queue.
             if !has_queued(&listener) || !worker.make_room() {

@@ -15,7 +15,6 @@ use portcullis_base::clock;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_net::connections::{Evicted, OpenConnection};
 use portcullis_net::drain::DrainWatch;
-use portcullis_net::handshakes::HandshakeEvicted;
 use portcullis_net::proxy_protocol::{Proxied, read_header};
 use portcullis_net::subscriber::network_of;
 use portcullis_settings::Settings;
@@ -58,6 +57,12 @@ pub enum ListenerKind {
     Tcp(u16),
     /// A port of a Gateway with an address of its own.
     Gateway(SocketAddr),
+}
+
+impl ListenerKind {
+    pub(super) fn may_use_tls(self) -> bool {
+        matches!(self, Self::Tls(_) | Self::Hbone | Self::Gateway(_))
+    }
 }
 
 /// Counts a connection as open until dropped.
@@ -361,7 +366,7 @@ impl Worker {
         }
     }
 
-    /// Applies the timeout and the limit for concurrent handshakes.
+    /// Counts the handshake and applies its timeout. Until its first request, the connection can be evicted.
     pub(super) async fn limit_handshake<T>(
         &self,
         handshake: Pin<&mut impl Future<Output = Result<T, HandshakeError>>>,
@@ -370,11 +375,10 @@ impl Worker {
     ) -> Result<T, HandshakeError> {
         let _counted = self.stats().handshakes.count();
         let handshake = self.state.deadlines.timeout(settings.tls_handshake_timeout, handshake);
-        let handshake = self.handshakes.run(settings.max_handshakes, handshake);
         match connection.unless_evicted(handshake).await {
-            Ok(Ok(Ok(result))) => result,
-            Ok(Ok(Err(_))) => Err(HandshakeError::Timeout),
-            Ok(Err(HandshakeEvicted)) | Err(Evicted) => Err(HandshakeError::CrowdedOut),
+            Ok(Ok(result)) => result.inspect(|_| connection.set_idle()),
+            Ok(Err(_)) => Err(HandshakeError::Timeout),
+            Err(Evicted) => Err(HandshakeError::CrowdedOut),
         }
     }
 

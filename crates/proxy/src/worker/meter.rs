@@ -26,10 +26,9 @@ const SOCKETS_CHANGED: u64 = 1 << 20;
 /// requests have ended.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 const CROWD: u64 = 16;
-/// Under pressure, the growth of the last one to two periods counts twice, up to this fraction of the limit. That of the
-/// sockets counts once more, because requests that are admitted already continue to fill them.
+/// Under pressure, half of the growth of the last one to two periods is added, up to this fraction of the limit.
 const TREND_PERIOD: Duration = Duration::from_millis(250);
-const MAX_TREND: u64 = 6;
+const MAX_TREND: u64 = 3;
 /// Pressure has ended if it stays away for this long.
 const CALM: Duration = Duration::from_secs(10);
 
@@ -46,8 +45,8 @@ struct Meter {
     released: Instant,
     /// The most connections and requests since then.
     peak: u64,
-    /// All memory and that of sockets, at the start of the previous and of the current period, and when that one started.
-    trend: ([[u64; 2]; 2], Instant),
+    /// The memory at the start of the previous and of the current period, and when that one started.
+    trend: ([u64; 2], Instant),
     /// The highest pressure that was logged, and when there last was any.
     logged: (Pressure, Instant),
 }
@@ -70,7 +69,7 @@ pub fn start(shared: Shared, workers: Vec<Arc<WorkerStats>>) -> io::Result<watch
         limit_due: now,
         released: now,
         peak: 0,
-        trend: ([[u64::MAX; 2]; 2], now),
+        trend: ([u64::MAX; 2], now),
         logged: (Pressure::None, now),
     };
     let (sender, receiver) = watch::channel(meter.measure());
@@ -127,15 +126,11 @@ impl Meter {
     }
 
     fn with_trend(&mut self, used: u64, limit: u64) -> u64 {
-        let (([earlier, recent], since), now) = (self.trend, [used, self.stats.sockets.get()]);
+        let ([earlier, recent], since) = self.trend;
         if since.elapsed() >= TREND_PERIOD {
-            self.trend = ([recent, now], Instant::now());
+            self.trend = ([recent, used], Instant::now());
         }
-        let growth: u64 = now
-            .iter()
-            .zip(earlier)
-            .map(|(now, earlier)| now.saturating_sub(earlier).min(limit / MAX_TREND))
-            .sum();
+        let growth = (used.saturating_sub(earlier) / 2).min(limit / MAX_TREND);
         if Pressure::of(used, limit) == Pressure::None { used } else { used + growth }
     }
 

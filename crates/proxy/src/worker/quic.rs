@@ -94,7 +94,7 @@ async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_acceptin
 /// Returns whether the handshake starts.
 fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
     let (stats, settings) = (worker.stats(), worker.state.settings());
-    // Packets with forged addresses must not evict the handshakes or connections of others.
+    // Packets with forged addresses must not take the place of others.
     let threshold = RETRY_THRESHOLD.min(settings.max_handshakes / 2) as u64;
     let is_busy = stats.handshakes.get() + started.get() >= threshold || worker.is_full();
     if (settings.quic_retry || is_busy) && !attempt.is_validated() {
@@ -102,7 +102,8 @@ fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
         attempt.retry();
         return false;
     }
-    if worker.is_full() && !worker.make_room() {
+    // The client repeats its packet.
+    if worker.has_many_handshakes() || worker.is_full() && !worker.make_room() {
         return false;
     }
     stats.accepted.add_one();

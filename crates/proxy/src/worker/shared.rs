@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use portcullis_net::drain::Drain;
-use portcullis_net::handshakes::Handshakes;
 use portcullis_net::pace::Pace;
 use portcullis_telemetry::worker_stats::WorkerStats;
 
@@ -13,7 +12,6 @@ use crate::pipeline::shared::Pipeline;
 pub struct Worker {
     pub state: Rc<WorkerState>,
     pub pipeline: Rc<Pipeline>,
-    pub handshakes: Handshakes,
     /// Of handshakes over TCP. Those over QUIC run in the task of their endpoint.
     pub pace: Pace,
     pub drain: Drain,
@@ -26,6 +24,12 @@ impl Worker {
 
     pub fn is_full(&self) -> bool {
         self.state.budgets.is_full(self.state.with_snapshot(|snapshot| snapshot.settings.max_connections))
+    }
+
+    /// Whether new handshakes should wait, because memory is scarce and `max-handshakes` are in progress.
+    pub fn has_many_handshakes(&self) -> bool {
+        self.state.budgets.is_crowded()
+            && self.stats().handshakes.get() >= self.state.settings().max_handshakes as u64
     }
 
     /// Closes an idle connection. Returns `false` if there is none.

@@ -16,11 +16,8 @@ use crate::exchange::budgets::memory::{Pressure, Reading};
 const REST: u32 = 8;
 const MAX_REST: Duration = Duration::from_millis(200);
 const MIN_REST: Duration = Duration::from_millis(20);
-/// From this percentage of the limit, a survey waits only as long as the last one took: it cannot close the connections
-/// that arrived since.
-const URGENT: u64 = 85;
-/// Time for a client to finish its handshake and send a request.
-const MIN_IDLE: Duration = Duration::from_secs(2);
+/// Time for a client to finish its handshake, and then to send a request.
+const MIN_IDLE: Duration = Duration::from_secs(5);
 
 struct Shedder<'a> {
     worker: &'a Worker,
@@ -89,8 +86,9 @@ impl Shedder<'_> {
 
     fn survey(&mut self, reading: &Reading) {
         let (started, (ended, took)) = (Instant::now(), self.surveyed);
-        let is_urgent = reading.used >= reading.limit / 100 * URGENT;
-        let rest = if is_urgent { took.min(MIN_REST) } else { (took * REST).clamp(MIN_REST, MAX_REST) };
+        // The last survey cannot close the connections that arrived since.
+        let rest =
+            if reading.is_critical() { took.min(MIN_REST) } else { (took * REST).clamp(MIN_REST, MAX_REST) };
         if started < ended + rest {
             return;
         }
@@ -100,21 +98,22 @@ impl Shedder<'_> {
         self.surveyed = (Instant::now(), started.elapsed());
     }
 
-    /// Frees this worker's part of what lies above the step before.
+    /// Frees this worker's part of what lies above the goal.
     fn close_largest(&mut self, reading: &Reading, kept: usize) {
         let now = Instant::now();
         self.closing.retain_mut(|closing| {
             closing.connection.strong_count() > 0 || *closing.gone.get_or_insert(now) > reading.released
         });
-        let excess = reading.used.saturating_sub(Pressure::FewRequests.starts_at(reading.limit));
         let own = (self.held - kept) as u64;
         let of_others = reading.of_connections.saturating_sub(self.worker.stats().overload.held.get());
-        let wanted = (excess as f64 * own as f64 / (own + of_others) as f64) as usize;
+        let part = own as f64 / (own + of_others) as f64;
+        let wanted =
+            |next: &Footprint| (reading.used.saturating_sub(reading.goal(next)) as f64 * part) as usize;
         let mut freed: usize = self.closing.iter().map(|closing| closing.bytes).sum();
         let budgets = &self.worker.state.budgets;
-        while freed < wanted
-            && let Some((Footprint { bytes, .. }, connection)) =
-                self.candidates.pop_if(|(highest, _)| reading.allows_closing(highest, self.held))
+        while let Some((Footprint { bytes, .. }, connection)) = self
+            .candidates
+            .pop_if(|(next, _)| freed < wanted(next) && reading.allows_closing(next, self.held))
         {
             self.held -= bytes;
             let Some(open) = connection.upgrade().filter(|open| budgets.connections.shed(open)) else {

@@ -44,9 +44,7 @@ fn buffers(text: &str) -> Option<u64> {
 
 const NGINX: &str = "it configures nginx internals";
 const INJECTION: &str = "annotations cannot inject configuration";
-const STREAMED: &str = "responses are always streamed";
 const STDOUT: &str = "logs are written to stdout";
-const FOREVER: &str = "connections have no limit for requests or age";
 const STREAMS: &str = "it only affects TCP and UDP services";
 const FIREWALL: &str = "web application firewalls are not supported";
 const TICKETS: &str = "sessions are only resumed with tickets";
@@ -96,10 +94,9 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("http-snippet", Snippet),
     ("http2-max-field-size", NotNeeded("use the setting `client-max-header-bytes`")),
     ("http2-max-header-size", NotNeeded("use the setting `client-max-header-bytes`")),
-    ("http2-max-requests", NotNeeded(FOREVER)),
+    ("http2-max-requests", NotNeeded("use the setting `keep-alive-requests`")),
     ("ignore-invalid-headers", NotNeeded("requests with invalid headers are always rejected")),
     ("jaeger-*", NotNeeded("it was removed from ingress-nginx")),
-    ("keep-alive-requests", NotNeeded(FOREVER)),
     ("large-client-header-buffers", Expects("a number and a size, such as 4 16k")),
     ("limit-conn-zone-variable", Unsupported("$binary_remote_addr", "limits apply per client address")),
     ("log-format-stream", NotNeeded(STREAMS)),
@@ -116,11 +113,9 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("opentelemetry-config", NotNeeded(NGINX)),
     ("preserve-trailing-slash", Unsupported("", ANNOTATION)),
     ("proxy-buffer-size", NotNeeded(NGINX)),
-    ("proxy-buffering", NotNeeded(STREAMED)),
     ("proxy-buffers-number", NotNeeded(NGINX)),
     ("proxy-busy-buffers-size", NotNeeded(NGINX)),
     ("proxy-headers-hash-*", NotNeeded(NGINX)),
-    ("proxy-max-temp-file-size", NotNeeded(STREAMED)),
     ("proxy-ssl-location-only", NotNeeded(NGINX)),
     ("proxy-stream-next-upstream*", NotNeeded("use the setting `proxy-next-upstream-tries`")),
     ("proxy-stream-responses", NotNeeded(STREAMS)),
@@ -137,8 +132,6 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("strict-validate-path-type", NotNeeded("paths are always validated")),
     ("syslog-*", NotNeeded(SYSLOG)),
     ("upstream-hash-by*", Unsupported("", ANNOTATION)),
-    ("upstream-keepalive-requests", NotNeeded(FOREVER)),
-    ("upstream-keepalive-time", NotNeeded(FOREVER)),
     ("use-geoip", NotNeeded("its databases no longer exist")),
     ("use-geoip2", Unsupported("", "there is no GeoIP database")),
     ("variables-hash-*", NotNeeded(NGINX)),

@@ -31,6 +31,8 @@ pub struct HeaderRules {
     pub body: BodyRules,
     /// `proxy_ignore_headers X-Accel-Redirect`. It restricts backends, so no inner block lifts it.
     pub ignores_accel_redirect: bool,
+    /// `proxy_ignore_headers X-Accel-Buffering`.
+    pub ignores_accel_buffering: bool,
     /// `proxy_pass_header`: the `X-Accel-*` fields that the client gets.
     pub passed_accel: Vec<HeaderName>,
 }
@@ -92,6 +94,7 @@ impl HeaderRules {
         }
         self.body.extend(&other.body);
         self.ignores_accel_redirect |= other.ignores_accel_redirect;
+        self.ignores_accel_buffering |= other.ignores_accel_buffering;
         other.passed_accel.iter().for_each(|name| self.pass_accel(name));
     }
 

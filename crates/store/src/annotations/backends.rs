@@ -46,6 +46,9 @@ const BODY_SIZE: Reader<Option<u64>> = Reader {
     read: |value| size(value.text).map(|size| (size > 0).then_some(size)),
 };
 
+const FILE_SIZE: Reader<u64> =
+    Reader { expects: "a size such as `64m`, or `0` for no file", read: |value| size(value.text) };
+
 const PROXY_VERSION: Reader<ProxyVersion> = Reader {
     expects: "`v1` or `v2`",
     read: |value| match value.text {
@@ -108,10 +111,17 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Maximum size of a request body, in bytes or with `k`, `m` or `g`. Larger ones get 413. `0` means no limit.
     "proxy-body-size": BODY_SIZE => |stated, size| stated.route.policy.max_body = Some(size),
         Ignored, "the setting `proxy-body-size`", "8m";
-    /// `on` [buffers request bodies](backends.md#request-buffering) of unknown length, so that the backend gets a
-    /// `Content-Length`. `off` forwards them as they arrive.
+    /// `on` [buffers request bodies](backends.md#request-buffering), so that slow clients do not occupy the backend and
+    /// each body has a `Content-Length`. `off` forwards them as they arrive.
     "proxy-request-buffering": ON_OFF => |stated, on| stated.route.policy.buffers_body = Some(on),
         Ignored, "the setting `proxy-request-buffering`", "off";
+    /// `on` [buffers responses](backends.md#response-buffering), so that slow clients do not occupy the backend. Data
+    /// is still sent as soon as the client takes it.
+    "proxy-buffering": ON_OFF => |stated, on| stated.route.policy.buffers_response = Some(on),
+        Ignored, "the setting `proxy-buffering`", "on";
+    /// Size of the file for one buffered response. The rest is forwarded at the speed of the client.
+    "proxy-max-temp-file-size": FILE_SIZE => |stated, size| stated.route.policy.max_response_file = Some(size),
+        Ignored, "the setting `proxy-max-temp-file-size`", "64m";
     /// Timeout for connecting to an endpoint, in seconds.
     "proxy-connect-timeout": SECONDS => |stated, time| stated.route.policy.connect_timeout = Some(time),
         Ignored, "the setting `proxy-connect-timeout`", "5";

@@ -12,7 +12,6 @@ use portcullis_base::regex::{BoundedRegex, RegexError};
 use portcullis_net::proxy_protocol::ProxyVersion;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::{HttpVersion, TlsVersion};
-use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::snippets::Snippet;
 use portcullis_settings::snippets::header_rules::HeaderRules;
 use portcullis_settings::snippets::replacements::{Replacement, ResponsePart};
@@ -367,10 +366,12 @@ pub struct RouteDefaults {
 impl RouteDefaults {
     /// Defaults for Ingresses.
     pub fn of_settings(settings: &Settings) -> Self {
-        let is_nginx = settings.controller_class == NGINX_CONTROLLER;
+        let is_nginx = settings.is_nginx();
         Self {
             policy: RoutePolicy {
-                buffers_body: settings.proxy_request_buffering.map_or(is_nginx, |stated| stated.0),
+                buffers_body: settings.buffers_requests(),
+                buffers_response: settings.proxy_buffering.0,
+                is_tolerant: settings.is_tolerant(),
                 follows_accel: is_nginx,
                 completes_location: is_nginx,
                 ..RoutePolicy::new(settings)

@@ -308,8 +308,8 @@ pub(super) const GENERAL: &[General] = &[
     General {
         reason: "CanonicalPath",
         request: "/a/../b",
-        message: "The backend gets the path without dot segments, and a rewrite keeps %2F. ingress-nginx forwards \
-                  dot segments, and a rewrite decodes %2F. It also matches rules against the decoded path; here, a \
+        message: "Unless the host has only a plain route for /, the backend gets the path without dot segments. A \
+                  rewrite keeps %2F. ingress-nginx always forwards dot segments, and a rewrite decodes %2F. It also matches rules against the decoded path; here, a \
                   request gets 400 if that, the path without ;parameters, or a rewrite to the same Service would \
                   avoid access rules.",
     },
@@ -429,8 +429,8 @@ pub(super) const GENERAL: &[General] = &[
     },
     General {
         reason: "BufferedBodies",
-        request: "a large or slow upload",
-        message: "Only bodies without a Content-Length are buffered, up to request-buffer-limit for all. \
+        request: "an upload above request-buffer-limit",
+        message: "A body that outgrows the buffer goes on as a stream, which the backend may get in chunks. \
                   ingress-nginx buffers every body, until its disk is full.",
     },
     General {

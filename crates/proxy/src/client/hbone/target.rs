@@ -127,7 +127,7 @@ fn check_endpoints(
     let addresses = || {
         cluster.endpoints.iter().filter_map(|endpoint| match **endpoint {
             Endpoint::Address(address) => Some(address),
-            Endpoint::Name { .. } | Endpoint::Unix(_) => None,
+            Endpoint::Name { .. } | Endpoint::Resolved(_) | Endpoint::Unix(_) => None,
         })
     };
     if addresses().any(|address| local_ports.is_own(address)) {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http_body::{Frame, SizeHint};
-use portcullis_net::buffers;
+use portcullis_net::buffers::{self, Queues};
 use portcullis_net::connections::{BLOCKED, HoldsMemory};
 use portcullis_net::deadlines::{Deadline, Deadlines};
 use portcullis_net::scratch::with_scratch;
@@ -60,6 +60,7 @@ struct Io {
     /// `input` has grown for a body.
     is_large: bool,
     eof: bool,
+    queues: Queues,
 }
 
 /// State of the current request body.
@@ -87,7 +88,8 @@ pub struct Http1RequestBody {
 
 impl Http1Connection {
     pub fn new(stream: ClientStream, deadlines: &Deadlines) -> Rc<Self> {
-        let io = Io { stream, input: BytesMut::new(), is_large: false, eof: false };
+        let io =
+            Io { stream, input: BytesMut::new(), is_large: false, eof: false, queues: Queues::default() };
         let body = BodyState {
             decoder: Decoder::Length(0),
             pause: deadlines.deadline(Duration::ZERO),
@@ -153,6 +155,12 @@ impl Http1Connection {
 
     pub async fn flush(&self) -> io::Result<()> {
         poll_fn(|cx| Pin::new(&mut self.io.borrow_mut().stream).poll_flush(cx)).await
+    }
+
+    /// For a long response.
+    pub fn size_queues(&self) {
+        let io = &mut *self.io.borrow_mut();
+        io.queues.follow(io.stream.tcp());
     }
 
     pub fn written(&self) -> u64 {
@@ -332,6 +340,7 @@ impl Io {
         if self.eof {
             return Poll::Ready(Ok(0));
         }
+        self.queues.follow(self.stream.tcp());
         let is_rewound = self.input.is_empty() && self.input.try_reclaim(room);
         if !is_rewound && self.input.capacity() - self.input.len() < room / 2 {
             self.input.reserve(room);

@@ -11,6 +11,7 @@ use portcullis_base::fields::Fields;
 use crate::exchange::field_case::ReceivedHead;
 use crate::exchange::headers::takes_trailers;
 use crate::exchange::original_target::OriginalTarget;
+use crate::exchange::sloppy;
 
 /// Upper bound for `client-max-header-count`.
 const MAX_FIELDS: usize = 256;
@@ -59,6 +60,10 @@ pub enum HeadError {
     RequestLine,
     #[error("a header field is malformed")]
     Field,
+    #[error("a header field is malformed (tolerant-http accepts it)")]
+    SloppyField,
+    #[error("a header value starts or ends with whitespace (tolerant-http accepts it)")]
+    PaddedValue,
     #[error("unsupported HTTP version")]
     Version,
     #[error("invalid Content-Length, or Content-Length together with Transfer-Encoding")]
@@ -87,11 +92,11 @@ impl HeadError {
             Self::TargetTooLong => "target_too_long",
             Self::Version => "bad_version",
             Self::Expect => "bad_expectation",
-            Self::BareLineFeed | Self::RequestLine | Self::Field => "malformed_head",
+            Self::BareLineFeed | Self::RequestLine | Self::Field | Self::SloppyField => "malformed_head",
             Self::ContentLength | Self::TransferEncoding => "bad_framing",
             Self::Host => "bad_host",
             Self::BodyTimeout => "client_body",
-            Self::HeaderBlock => "bad_header_block",
+            Self::HeaderBlock | Self::PaddedValue => "bad_header_block",
             Self::Protocol => "unsupported_protocol",
         }
     }
@@ -114,6 +119,7 @@ pub struct HeadLimits {
     pub bytes: usize,
     pub fields: usize,
     pub keeps_case: bool,
+    pub is_tolerant: bool,
 }
 
 /// Removes a complete head from the start of `input`. `scanned` is the number of bytes that earlier calls have
@@ -175,7 +181,7 @@ fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
         Err(httparse::Error::Version) if names_http(&head) => return Err(HeadError::Version),
         Err(httparse::Error::Version) => return Err(HeadError::RequestLine),
         Err(httparse::Error::Token | httparse::Error::NewLine) => return Err(HeadError::RequestLine),
-        Err(_) => return Err(HeadError::Field),
+        Err(_) => return parse_sloppy(&head, limits),
     }
     let version = if request.version == Some(1) { Version::HTTP_11 } else { Version::HTTP_10 };
     let method = request.method.unwrap_or_default();
@@ -184,6 +190,12 @@ fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
     let headers = Fields::parsed(&head, request.headers).ok_or(HeadError::Field)?;
     let received = limits.keeps_case.then(|| Box::new(ReceivedHead(head.clone())));
     Ok(Head { original_target, received, ..finish(method, target, version, headers)? })
+}
+
+#[cold]
+fn parse_sloppy(head: &[u8], limits: HeadLimits) -> Result<Head, HeadError> {
+    let repaired = sloppy::repaired(head).ok_or(HeadError::Field)?;
+    if limits.is_tolerant { parse(repaired.into(), limits) } else { Err(HeadError::SloppyField) }
 }
 
 /// Whether the request line ends with an HTTP version, supported or not.

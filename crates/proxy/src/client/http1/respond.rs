@@ -22,6 +22,7 @@ use crate::client::date;
 use crate::client::service::DownloadBody;
 use crate::exchange::field_case::respell;
 use crate::exchange::field_line::write_field;
+use crate::exchange::sloppy::ReasonPhrase;
 
 /// Properties of the request that determine the framing of its response.
 pub(super) struct RequestInfo {
@@ -106,7 +107,10 @@ fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
     out.extend_from_slice(b"HTTP/1.1 ");
     out.extend_from_slice(response.status().as_str().as_bytes());
     out.push(b' ');
-    out.extend_from_slice(response.status().canonical_reason().unwrap_or("").as_bytes());
+    out.extend_from_slice(match response.extensions().get() {
+        Some(ReasonPhrase(status, phrase)) if *status == response.status() => phrase,
+        _ => response.status().canonical_reason().unwrap_or("").as_bytes(),
+    });
     out.extend_from_slice(b"\r\n");
     let mut has_date = false;
     for (name, value) in response.headers().iter() {
@@ -277,6 +281,7 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
             }
             // The client may wait for this data before it continues its request.
             self.connection.response_progress();
+            self.connection.size_queues();
             self.body.drive_upload(cx);
             ready!(stall.poll(cx, self.deadlines, || self.connection.progress()));
             Poll::Ready(Err(self.abandon()))

@@ -77,7 +77,8 @@ impl Service for Echo {
 
     fn limits(&self) -> ClientLimits {
         ClientLimits {
-            head: HeadLimits { bytes: 4096, fields: 20, keeps_case: false },
+            head: HeadLimits { bytes: 4096, fields: 20, keeps_case: false, is_tolerant: false },
+            requests: u32::MAX,
             header_timeout: Duration::from_millis(300),
             keep_alive: Duration::from_millis(300),
             body_timeout: Duration::from_millis(300),

@@ -28,6 +28,7 @@ pub struct Activity {
     cancelled: Cell<u32>,
     since: Cell<Tick>,
     cancelled_too_many: Cell<bool>,
+    requests: Cell<u32>,
     retired: Cell<bool>,
     abuse: Cell<Option<Abuse>>,
 }
@@ -42,6 +43,7 @@ impl Activity {
             cancelled: Cell::default(),
             since: Cell::default(),
             cancelled_too_many: Cell::default(),
+            requests: Cell::default(),
             retired: Cell::default(),
             abuse: Cell::default(),
         }
@@ -103,6 +105,15 @@ impl Activity {
     pub fn retire(&self) {
         if !self.retired.replace(true) {
             self.connection.wake();
+        }
+    }
+
+    /// Retires the connection with the last of its `limit` requests.
+    #[inline]
+    pub fn count_request(&self, limit: u32) {
+        self.requests.set(self.requests.get().saturating_add(1));
+        if self.requests.get() >= limit {
+            self.retire();
         }
     }
 

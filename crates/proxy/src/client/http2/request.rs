@@ -27,11 +27,15 @@ pub fn read_head(
     head: Result<RequestHead, HeadFault>,
     version: Version,
     has_websockets: bool,
+    is_tolerant: bool,
 ) -> Result<Request<()>, HeadError> {
     let head = head.map_err(|fault| match fault {
         HeadFault::Malformed => HeadError::HeaderBlock,
         HeadFault::TooLarge => HeadError::TooLarge,
     })?;
+    if head.was_padded && !is_tolerant {
+        return Err(HeadError::PaddedValue);
+    }
     let host = || head.headers.get(HOST).and_then(|host| host.to_str().ok());
     if let Some(second) = &head.second_host {
         let second = second.to_str().ok().and_then(|host| canonical_host(host).ok());
@@ -130,9 +134,12 @@ impl<S: RequestStream> StreamBody<S> {
         &self.progress
     }
 
-    /// Timeout for pauses after the response has started. It applies if it is longer than the one before.
-    pub fn allow_pause_after_response(&mut self, pause: Duration) {
+    /// See [`RequestBody::allow_pause`](crate::client::body::RequestBody::allow_pause).
+    pub fn allow_pause(&mut self, pause: Duration, is_grpc: bool) {
         self.pause_limit_after_response = self.pause_limit.max(pause);
+        if is_grpc {
+            self.pause_limit = self.pause_limit_after_response;
+        }
     }
 
     pub fn poll_frame(

@@ -21,9 +21,9 @@ use super::response::{ResponseSender, SendError};
 use super::websocket;
 use crate::client::body::RequestBody;
 use crate::client::date;
-use crate::client::http1::head::HeadError;
+use crate::client::http1::head::{HeadError, HeadLimits};
 use crate::client::multiplexed::{Abort, RequestStream, ResponseStream};
-use crate::client::service::{DownloadBody, Service};
+use crate::client::service::{ClientLimits, DownloadBody, Service};
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::in_place::pin_in_place;
 use crate::exchange::interim::Interim;
@@ -63,7 +63,9 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
     if response.is_reset() {
         return open.count_cancelled();
     }
-    let pause_limit = service.limits().body_timeout;
+    let ClientLimits { body_timeout: pause_limit, requests, head: HeadLimits { is_tolerant, .. }, .. } =
+        service.limits();
+    connection.activity.count_request(requests);
     let (mut progress, mut bodiless, mut malformed) = (None, false, false);
     let length = head.as_ref().ok().and_then(|head| head.length);
     let is_websocket = head.as_ref().is_ok_and(RequestHead::is_extended_connect);
@@ -72,6 +74,7 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
             mem::replace(head, Err(HeadFault::Malformed)),
             R::VERSION,
             connection.websockets.are_allowed,
+            is_tolerant,
         ) {
             Ok(head) => {
                 bodiless = *head.method() == Method::HEAD;

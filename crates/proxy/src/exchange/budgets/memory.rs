@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use portcullis_net::connections::{Footprint, OPEN};
+use portcullis_net::connections::Footprint;
 
-/// A connection of this rank has a few requests at most, and nothing stalls on it.
-const SMALL: usize = 4 * OPEN;
+/// From this percentage of the limit, connections that make progress are closed too, to keep the process alive.
+const CRITICAL: u64 = 85;
 
 /// Each step includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +52,7 @@ impl Pressure {
             Self::SmallBuffers => "buffers are small",
             Self::FewIdleConnections => "idle connections may be closed",
             Self::FewRequests => "requests for the busiest backends may get 503",
-            Self::ClosingConnections => "the connections that hold the most memory may be closed",
+            Self::ClosingConnections => "connections that hold much memory may be closed, stalled ones first",
         }
     }
 }
@@ -94,7 +94,18 @@ impl Reading {
     /// Whether the connection with the highest rank may be closed, if those of its worker hold `held` together. Small
     /// ones are spared longer: in a burst, the memory is more likely that of connections that no survey has seen yet.
     pub fn allows_closing(&self, highest: &Footprint, held: usize) -> bool {
-        held > if highest.rank <= SMALL { self.share() / 4 } else { self.kept() }
+        (highest.is_stalled || self.is_critical())
+            && held > if highest.is_small() { self.share() / 4 } else { self.kept() }
+    }
+
+    /// The memory that closing connections like `highest` shall leave in use.
+    pub fn goal(&self, highest: &Footprint) -> u64 {
+        if highest.is_stalled { Pressure::FewRequests } else { Pressure::ClosingConnections }
+            .starts_at(self.limit)
+    }
+
+    pub fn is_critical(&self) -> bool {
+        self.used >= self.limit / 100 * CRITICAL
     }
 
     /// One worker's part of what is left until connections are closed.

@@ -134,16 +134,36 @@ fn load_is_shed_in_order() {
             "{percent}"
         );
         assert!(streams(&budgets, &backend("b", "holds-little")).len() > 1000);
+        // Idle tunnels hold nothing that a survey sees.
+        assert_eq!(streams(&budgets, &backend("c", "chat")).len() < 2000, percent > 80, "{percent}");
     }
 }
 
 #[test]
-fn small_connections_are_closed_only_if_they_hold_much_together() {
-    let reading = Reading { limit: 256 << 20, workers: 2, ..Reading::unlimited() };
-    let [one_request, stalled] = [2 * OPEN, OPEN + BLOCKED].map(|bytes| Footprint { bytes, rank: bytes });
-    let closes = |highest: Footprint, count| reading.allows_closing(&highest, count * highest.bytes);
-    assert!(!closes(one_request, 1000) && closes(one_request, 1100));
-    assert!(!closes(stalled, 30) && closes(stalled, 31));
+fn connections_are_closed_only_if_they_hold_much_together_and_moving_ones_last() {
+    let [one_request, download, stalled] =
+        [(2 * OPEN, false), (OPEN + BLOCKED, false), (OPEN + BLOCKED, true)]
+            .map(|(bytes, is_stalled)| Footprint { bytes, is_stalled, rank: bytes });
+    let closes = |percent: u64, highest: Footprint, count| {
+        let (limit, used) = (256 << 20, (256 << 20) * percent / 100);
+        Reading { limit, used, workers: 2, ..Reading::unlimited() }
+            .allows_closing(&highest, count * highest.bytes)
+    };
+    assert!(
+        !closes(95, one_request, 1000) && closes(95, one_request, 1100) && !closes(84, one_request, 9000)
+    );
+    assert!(!closes(81, stalled, 30) && closes(81, stalled, 31));
+    assert!(!closes(84, download, 500) && closes(86, download, 500));
+}
+
+#[test]
+fn buffers_shrink_with_the_number_of_requests() {
+    let (budgets, key) = (with_memory(10), backend("a", "video"));
+    let read_size_with = |count| {
+        let _held: Vec<_> = (0..count).map(|_| budgets.admit(&key, MAX_CONNECTIONS).ok().unwrap()).collect();
+        buffers::read_size(MIB)
+    };
+    assert_eq!([20, 100, 500, 20].map(read_size_with), [MIB, 64 << 10, 16 << 10, MIB]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Decoded header fields. They are validated once, before they enter the dynamic table.
 
 use bytes::Bytes;
-use http::header::TE;
+use http::header::{CONTENT_LENGTH, HOST, TE};
 use http::{HeaderName, HeaderValue, Method};
 
 use super::OVERHEAD;
@@ -16,6 +16,8 @@ pub enum Field {
     /// RFC 8441, section 4.
     Protocol(HeaderValue),
     Header(HeaderName, HeaderValue),
+    /// Without the whitespace that was around the value.
+    Padded(HeaderName, HeaderValue),
     /// Makes the request malformed (RFC 9113, sections 8.2 and 8.3).
     Malformed(Name),
 }
@@ -69,8 +71,12 @@ impl Name {
             Self::Authority => text(value).map(Field::Authority),
             Self::Path => (!value.is_empty()).then(|| Field::Path(Bytes::copy_from_slice(value))),
             Self::Protocol => text(value).filter(|value| !value.is_empty()).map(Field::Protocol),
-            Self::Header(name) if *name == TE && !value.eq_ignore_ascii_case(b"trailers") => None,
-            Self::Header(name) => text(value).map(|value| Field::Header(name.clone(), value)),
+            Self::Header(name) if *name == TE && !value.trim_ascii().eq_ignore_ascii_case(b"trailers") => {
+                None
+            }
+            Self::Header(name) => {
+                text(value).map(|value| Field::Header(name.clone(), value)).or_else(|| padded(name, value))
+            }
             Self::Malformed(_) => None,
         };
         (field.unwrap_or(Field::Malformed(self)), size)
@@ -89,6 +95,13 @@ fn text(value: &[u8]) -> Option<HeaderValue> {
     }
 }
 
+#[cold]
+fn padded(name: &HeaderName, value: &[u8]) -> Option<Field> {
+    // Rejects the whitespace other than spaces and tabs.
+    HeaderValue::from_bytes(value).ok().filter(|_| name != CONTENT_LENGTH && name != HOST)?;
+    Some(Field::Padded(name.clone(), HeaderValue::from_bytes(value.trim_ascii()).ok()?))
+}
+
 impl Field {
     pub fn name(&self) -> Name {
         match self {
@@ -97,7 +110,7 @@ impl Field {
             Self::Authority(_) => Name::Authority,
             Self::Path(_) => Name::Path,
             Self::Protocol(_) => Name::Protocol,
-            Self::Header(name, _) => Name::Header(name.clone()),
+            Self::Header(name, _) | Self::Padded(name, _) => Name::Header(name.clone()),
             Self::Malformed(name) => name.clone(),
         }
     }

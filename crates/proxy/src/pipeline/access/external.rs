@@ -10,7 +10,6 @@ use http::header::{
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use portcullis_base::fields::{Fields, Value};
 use portcullis_base::work;
-use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_settings::snippets::facts::{ResponseValues, Upstream};
 use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_settings::snippets::script::{Course, Run, ScriptOutcome};
@@ -280,7 +279,7 @@ fn assign_variables(
     scripted: &mut Option<Box<Scripted>>,
 ) {
     // In `auth-snippet`, nginx only declares the variables.
-    let is_nginx = request.visitor().settings.settings.controller_class == NGINX_CONTROLLER;
+    let is_nginx = request.visitor().settings.settings.is_nginx();
     let of_login = auth.snippet.as_ref().filter(|_| !is_nginx).map(|snippet| &snippet.headers);
     let rules = of_login
         .into_iter()

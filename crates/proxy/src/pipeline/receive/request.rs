@@ -75,6 +75,11 @@ impl<'a> ClientRequest<'a> {
         self.path.of(self.head.uri())
     }
 
+    /// Whether the path is one that only `tolerant-http` lets pass.
+    pub fn has_tolerated_path(&self) -> bool {
+        self.path.is_tolerated
+    }
+
     /// The canonical path and the query.
     pub fn canonical_target(&self) -> String {
         match self.uri().query() {
@@ -149,7 +154,7 @@ impl<'a> ClientRequest<'a> {
     pub fn copy_fields(&self) -> OutgoingFields {
         let mut headers = self.headers().clone();
         self.visitor.request_id.get_or_init(request_id::unpredictable);
-        let about_client = self.visitor.introduce(&mut headers, self.head.version(), |_| {});
+        let about_client = self.visitor.introduce(&mut headers, self.head.version(), false, |_| {});
         for name in [EXPECT, UPGRADE] {
             headers.remove(name);
         }
@@ -250,8 +255,13 @@ impl<'a> ClientRequest<'a> {
 
     /// `body` has arrived, so its length is known and the client expects no `100 Continue`.
     pub fn set_complete_body(&mut self, body: RequestBody) {
-        self.head.headers_mut().remove(EXPECT);
         self.head.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(body.size_hint().lower()));
+        self.set_started_body(body);
+    }
+
+    /// A part of `body` has arrived, so the client expects no `100 Continue`.
+    pub fn set_started_body(&mut self, body: RequestBody) {
+        self.head.headers_mut().remove(EXPECT);
         *self.head.body_mut() = body;
     }
 

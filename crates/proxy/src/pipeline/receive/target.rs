@@ -10,7 +10,7 @@ use portcullis_base::fields::{AsValue, Value};
 use portcullis_base::message::Request;
 use portcullis_base::names::canonical_host;
 use portcullis_base::names::domains::{is_address, is_for_development};
-use portcullis_snapshot::paths::{PathError, canonical_path, forwarded_path};
+use portcullis_snapshot::paths::{PathError, canonical_path, forwarded_path, tolerated_path};
 use portcullis_telemetry::reasons::Reason;
 
 use crate::client::body::RequestBody;
@@ -78,44 +78,59 @@ pub fn port(authority: impl AsValue) -> Option<u16> {
     std::str::from_utf8(port).ok()?.parse().ok()
 }
 
-pub struct CanonicalPath(
+#[derive(Default)]
+pub struct CanonicalPath {
     /// `None` if the path of the request is already canonical.
-    Option<String>,
-);
+    path: Option<String>,
+    /// Without `tolerant-http`, it would have been changed or refused.
+    pub is_tolerated: bool,
+}
 
 impl CanonicalPath {
-    /// Changes the target if a backend could interpret its path differently.
-    pub fn normalize(request: &mut Request<RequestBody>) -> Result<Self, Box<Refusal>> {
+    /// Changes the target if a backend could interpret its path differently, unless the host `takes_any_path`.
+    pub fn normalize(
+        request: &mut Request<RequestBody>,
+        takes_any_path: impl FnOnce() -> bool,
+    ) -> Result<Self, Box<Refusal>> {
         let uri = request.uri();
         let sent = uri.path();
         if !sent.starts_with('/') {
             return Err(Refusal::bad_request("the request target is not a path"));
         }
-        let canonical = canonical_path(sent).map_err(refusal)?;
-        let Cow::Owned(canonical) = canonical else { return Ok(Self(None)) };
-        let forwarded = forwarded_path(sent, &canonical);
-        if forwarded != sent {
-            let target = match uri.query() {
-                Some(query) => format!("{forwarded}?{query}"),
-                None => forwarded.to_owned(),
-            };
-            let target = Uri::try_from(target).map_err(|_| Refusal::bad_request("invalid request path"))?;
-            set_target(request, target);
+        let canonical = match canonical_path(sent) {
+            Ok(Cow::Borrowed(_)) => return Ok(Self::default()),
+            Ok(Cow::Owned(path)) if forwarded_path(sent, &path) == sent => {
+                return Ok(Self { path: Some(path), is_tolerated: false });
+            }
+            unusual => unusual,
+        };
+        let tolerated = tolerated_path(sent);
+        if tolerated.is_some() && takes_any_path() {
+            return Ok(Self { path: tolerated, is_tolerated: true });
         }
-        Ok(Self(Some(canonical)))
+        let canonical = canonical.map_err(|error| refusal(error, tolerated.is_some()))?.into_owned();
+        let forwarded = forwarded_path(sent, &canonical);
+        let target = match uri.query() {
+            Some(query) => format!("{forwarded}?{query}"),
+            None => forwarded.to_owned(),
+        };
+        set_target(request, Uri::try_from(target).map_err(|_| Refusal::bad_request("invalid request path"))?);
+        Ok(Self { path: Some(canonical), is_tolerated: false })
     }
 
     /// `uri` must be the target of the request.
     pub fn of<'a>(&'a self, uri: &'a Uri) -> &'a str {
-        self.0.as_deref().unwrap_or(uri.path())
+        self.path.as_deref().unwrap_or(uri.path())
     }
 }
 
 #[cold]
-fn refusal(error: PathError) -> Box<Refusal> {
+fn refusal(error: PathError, is_tolerable: bool) -> Box<Refusal> {
     let is_ambiguous = matches!(error, PathError::Backslash | PathError::HiddenDots);
     let reason = if is_ambiguous { Reason::AmbiguousPath } else { Reason::BadRequest };
-    Refusal::new(reason, format!("invalid request path: {error}"))
+    let hint =
+        if is_tolerable { " (tolerant-http accepts it on a host with one unguarded route)" } else { "" };
+    Refusal::new(reason, format!("invalid request path: {error}{hint}"))
 }
 
 /// Also removes the [`OriginalTarget`], which no longer applies.
@@ -135,14 +150,18 @@ mod tests {
     /// Returns the canonical path and the target that the backend gets.
     fn settled(target: &str) -> Option<(String, String)> {
         let mut input = BytesMut::from(&*format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
-        let head = take_head(&mut input, &mut 0, HeadLimits { bytes: 4096, fields: 9, keeps_case: false })
-            .ok()??;
+        let head = take_head(
+            &mut input,
+            &mut 0,
+            HeadLimits { bytes: 4096, fields: 9, keeps_case: false, is_tolerant: false },
+        )
+        .ok()??;
         let mut request = Request::new(RequestBody::Empty);
         *request.uri_mut() = head.target;
         if let Some(original) = head.original_target {
             request.extensions_mut().insert(original);
         }
-        let path = CanonicalPath::normalize(&mut request).ok()?;
+        let path = CanonicalPath::normalize(&mut request, || false).ok()?;
         let original = request.extensions().get::<OriginalTarget>();
         let forwarded = original.map(|original| String::from_utf8(original.0.to_vec()).unwrap());
         let forwarded = forwarded.unwrap_or_else(|| request.uri().to_string());

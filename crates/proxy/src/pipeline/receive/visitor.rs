@@ -54,16 +54,18 @@ impl<'a> Visitor<'a> {
     }
 
     /// Turns the header of the client into that for another server: removes hop-by-hop fields and the claims of the
-    /// client about itself, and adds those of the gateway. Passes the request ID to `identified`.
+    /// client about itself, and adds those of the gateway. Passes the request ID to `identified`. The metadata of
+    /// a call to a gRPC backend may have underscores.
     #[inline]
     pub fn introduce(
         &self,
         fields: &mut Fields,
         version: Version,
+        is_grpc: bool,
         identified: impl FnOnce(Option<Value<'_>>),
     ) -> Rc<ClientFields> {
         let (connection, settings) = (self.connection, &self.settings.settings);
-        let upgrade = strip_request(fields, settings.enable_underscores_in_headers);
+        let upgrade = strip_request(fields, settings.enable_underscores_in_headers || is_grpc);
         if let Some(protocol) = upgrade.filter(|_| version >= Version::HTTP_11) {
             fields.insert(UPGRADE, protocol);
         }

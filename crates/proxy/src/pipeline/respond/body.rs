@@ -103,6 +103,11 @@ impl Recorded {
     fn broken(&mut self, error: UpstreamError) -> UpstreamError {
         self.ended = true;
         self.record.set_broken(error.reason.name());
+        if error.reason == FailureReason::UncertainEnd {
+            // The client only sees its connection break.
+            let route = self.record.route.as_ref().map(|route| route.ingress.to_string());
+            tracing::warn!(route, %error, "response aborted");
+        }
         self.record
             .count_error(HostError::new(Cause::Exchange(error.reason.name()), Some(self.record.status)));
         error

@@ -1,6 +1,5 @@
 //! Rejects requests on a connection that was opened for a different host (RFC 9110, section 15.5.20).
 
-use portcullis_settings::flags::NGINX_CONTROLLER;
 use portcullis_snapshot::gateways::SiteKey;
 use portcullis_tls::accept::{ServedIdentity, TlsPort};
 
@@ -45,7 +44,7 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
 #[cold]
 fn is_interchangeable(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
     let policy = view.snapshot.tls_policy(identity.port, view.rules);
-    view.settings().controller_class == NGINX_CONTROLLER
+    view.settings().is_nginx()
         && identity.port == TlsPort::Https
         && identity.listener.is_none()
         && (identity.sni.is_some() || view.settings().default_certificate_any_host)

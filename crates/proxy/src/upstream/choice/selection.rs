@@ -61,6 +61,7 @@ impl Selection<'_> {
     fn propose(&self) -> Option<usize> {
         let Self { tried, cluster, preference, .. } = *self;
         if tried.next == NextEndpoint::Same
+            && !self.is_first()
             && tried.earlier.is_empty()
             && preference.is_some_and(Preference::is_sticky)
         {

@@ -1,11 +1,13 @@
 //! Response bodies over HTTP/1. Data is passed on without a copy.
 
+use std::io::{self, ErrorKind};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use http_body::{Frame, SizeHint};
+use portcullis_net::relay::RelayStream;
 
 use super::exchange::Http1Exchange;
 use crate::exchange::chunked::{ChunkDecoder, Decoded};
@@ -33,7 +35,10 @@ enum ReadAhead {
 pub enum BodyDecoder {
     Length(u64),
     Chunked(ChunkDecoder),
-    Close,
+    /// `tolerant-http` accepts a TLS connection that ends without `close_notify`.
+    Close {
+        is_tolerant: bool,
+    },
 }
 
 impl<B: UploadBody> Http1ResponseBody<B> {
@@ -86,6 +91,7 @@ impl<B: UploadBody> Http1ResponseBody<B> {
         if let Err(error) = exchange.drive_upload(cx) {
             return Poll::Ready(Some(Err(error)));
         }
+        exchange.connection.queues.follow(exchange.connection.stream.socket());
         loop {
             match self.decoder.decode(&mut exchange.connection.input) {
                 Ok(None) => {}
@@ -94,7 +100,7 @@ impl<B: UploadBody> Http1ResponseBody<B> {
             }
             match exchange.connection.poll_read(cx) {
                 Poll::Ready(Ok(0)) => {
-                    let complete = matches!(self.decoder, BodyDecoder::Close);
+                    let complete = matches!(self.decoder, BodyDecoder::Close { .. });
                     let end = if complete {
                         Ok(Decoded::End(None))
                     } else {
@@ -103,11 +109,8 @@ impl<B: UploadBody> Http1ResponseBody<B> {
                     return Poll::Ready(Some(end));
                 }
                 Poll::Ready(Ok(_)) => exchange.timer.moved = true,
-                Poll::Ready(Err(error)) => {
-                    let error = UpstreamError::new(FailureReason::BodyTruncated).caused_by(error);
-                    return Poll::Ready(Some(Err(error)));
-                }
-                Poll::Pending => return exchange.poll_late(cx).map(|late| Some(Err(late))),
+                Poll::Ready(Err(error)) => return Poll::Ready(Some(self.decoder.after(error))),
+                Poll::Pending => return exchange.poll_late(None, cx).map(|late| Some(Err(late))),
             }
         }
     }
@@ -143,7 +146,7 @@ impl<B: UploadBody> Http1ResponseBody<B> {
                 }
                 Err(error) => self.read_ahead = Some(ReadAhead::Failure(FailureReason::from(error).into())),
             },
-            BodyDecoder::Length(_) | BodyDecoder::Close => {}
+            BodyDecoder::Length(_) | BodyDecoder::Close { .. } => {}
         }
     }
 
@@ -155,6 +158,16 @@ impl<B: UploadBody> Http1ResponseBody<B> {
 }
 
 impl BodyDecoder {
+    #[cold]
+    fn after(&self, error: io::Error) -> Item {
+        let truncated = UpstreamError::new(FailureReason::BodyTruncated);
+        match (self, error.kind()) {
+            (Self::Close { is_tolerant: true }, ErrorKind::UnexpectedEof) => Ok(Decoded::End(None)),
+            (Self::Close { .. }, ErrorKind::UnexpectedEof) => Err(FailureReason::UncertainEnd.into()),
+            _ => Err(truncated.caused_by(error)),
+        }
+    }
+
     fn decode(&mut self, input: &mut BytesMut) -> Result<Option<Decoded>, FailureReason> {
         match self {
             Self::Chunked(decoder) => Ok(match decoder.decode(input)? {
@@ -162,7 +175,7 @@ impl BodyDecoder {
                 decoded => decoded,
             }),
             _ if input.is_empty() => Ok(None),
-            Self::Close => Ok(Some(Decoded::Data(input.split().freeze()))),
+            Self::Close { .. } => Ok(Some(Decoded::Data(input.split().freeze()))),
             Self::Length(left) => {
                 let length = usize::try_from(*left).unwrap_or(usize::MAX).min(input.len());
                 *left -= length as u64;

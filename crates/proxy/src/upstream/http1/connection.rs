@@ -1,12 +1,12 @@
 //! HTTP/1.1 connection to a backend, with its buffers.
 
-use std::net::IpAddr;
 use std::pin::pin;
 use std::task::{Context, Poll};
 use std::{io, mem};
 
 use bytes::BytesMut;
-use portcullis_net::buffers;
+use portcullis_net::buffers::{self, Queues};
+use portcullis_net::deadlines::Tick;
 use tokio::io::AsyncReadExt;
 
 use super::output::Output;
@@ -32,23 +32,27 @@ pub struct UpstreamConnection {
     /// Buffer size for the next read. Grows with the amount of data.
     read_size: usize,
     pub output: Output,
-    /// The connection has served a request before.
-    pub reused: bool,
+    pub queues: Queues,
+    pub opened: Tick,
+    /// Number of finished requests.
+    pub requests: u32,
 }
 
 impl UpstreamConnection {
-    pub fn new(stream: BackendStream) -> Self {
+    pub fn new(stream: BackendStream, opened: Tick) -> Self {
         Self {
             stream,
             input: BytesMut::new(),
             read_size: FIRST_READ,
             output: Output::default(),
-            reused: false,
+            queues: Queues::default(),
+            opened,
+            requests: 0,
         }
     }
 
-    pub fn peer(&self) -> Option<IpAddr> {
-        self.stream.peer()
+    pub fn is_reused(&self) -> bool {
+        self.requests > 0
     }
 
     /// Whether an idle connection is open and has received no data.
@@ -71,7 +75,7 @@ impl UpstreamConnection {
 
     /// Prepares the connection for the pool.
     pub fn rest(&mut self) {
-        self.reused = true;
+        self.requests = self.requests.saturating_add(1);
         self.output.reset();
         spare::put(mem::take(&mut self.input), mem::replace(&mut self.read_size, FIRST_READ));
     }
@@ -89,6 +93,10 @@ impl UpstreamConnection {
                 self.read_size = (self.read_size * 2).min(MAX_READ);
                 self.input.reserve(self.read_size);
             }
+        }
+        if is_unused && self.input.capacity() > 2 * buffers::read_size(MAX_READ) {
+            // It is from a time with fewer requests.
+            self.input = BytesMut::with_capacity(self.read_size);
         }
         let room = self.input.capacity() - self.input.len();
         let read = pin!(self.stream.read_buf(&mut self.input)).poll(cx);

@@ -15,7 +15,7 @@ use super::upload::{Http1Upload, UploadState};
 use crate::exchange::interim::Interim;
 use crate::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::upstream::pool::Stack;
-use crate::upstream::timer::{ExchangeTimer, Wait};
+use crate::upstream::timer::{ExchangeTimer, Patience, Wait};
 use crate::upstream::upload_body::UploadBody;
 
 pub struct Http1Exchange<B> {
@@ -40,6 +40,7 @@ pub struct PendingHead<'a> {
     pub sink: Option<&'a Interim>,
     /// Sends the body after this time, even without `100 Continue`.
     pub expectation: Option<Deadline>,
+    pub patience: &'a Patience<'a>,
 }
 
 impl<B: UploadBody> Http1Exchange<B> {
@@ -64,6 +65,7 @@ impl<B: UploadBody> Http1Exchange<B> {
                 pending.interim += 1;
                 self.timer.check_interim(pending.interim)?;
                 if head.status == StatusCode::CONTINUE {
+                    pending.patience.set_ignores_expect(false);
                     self.upload.resume();
                     continue;
                 }
@@ -85,10 +87,11 @@ impl<B: UploadBody> Http1Exchange<B> {
             && (!self.upload.is_paused() || expectation.poll_passed(cx).is_ready())
         {
             pending.expectation = None;
+            pending.patience.set_ignores_expect(self.upload.is_paused());
             self.upload.resume();
             self.drive_upload(cx)?;
         }
-        self.poll_late(cx).map(Err)
+        self.poll_late(Some(pending.patience), cx).map(Err)
     }
 
     /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
@@ -109,14 +112,18 @@ impl<B: UploadBody> Http1Exchange<B> {
     }
 
     /// Ready after a timeout without progress in either direction.
-    pub fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<UpstreamError> {
+    pub fn poll_late(
+        &mut self,
+        patience: Option<&Patience<'_>>,
+        cx: &mut Context<'_>,
+    ) -> Poll<UpstreamError> {
         let wait = match self.upload.state() {
             // Without `100 Continue` the body is sent after a short time.
             UploadState::Client | UploadState::Continue => Wait::Client,
             UploadState::Backend => Wait::Send,
             UploadState::Done | UploadState::Failed => Wait::Read,
         };
-        self.timer.poll(wait, |timeout| self.connection.stream.time_left(timeout), cx)
+        self.timer.poll(wait, &self.connection.stream, patience, cx)
     }
 
     /// Sends the rest of the request. After a connection error the exchange continues if anything was sent, because a

@@ -75,7 +75,10 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
     }
     match framing {
         // Methods that usually have a body need a Content-Length of 0 (RFC 9110, section 8.6).
-        RequestFraming::None if [Method::POST, Method::PUT, Method::PATCH].contains(&parts.method) => {
+        RequestFraming::None
+            if [Method::POST, Method::PUT, Method::PATCH].contains(&parts.method)
+                || head.states_no_body() =>
+        {
             out.extend_from_slice(b"content-length: 0\r\n");
         }
         RequestFraming::None => {}

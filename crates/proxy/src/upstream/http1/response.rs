@@ -1,6 +1,7 @@
 //! Parses response heads and determines the length of the body (RFC 9112, section 6.3).
 //!
-//! The parser is strict: it rejects responses whose end other software could determine differently.
+//! The parser is strict: it rejects responses whose end other software could determine differently, also with
+//! `tolerant-http`.
 
 use std::collections::HashSet;
 use std::mem::MaybeUninit;
@@ -9,10 +10,12 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use http::header::{self, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
+use memchr::memmem;
 use portcullis_base::fields::{Fields, Value};
 
 use crate::exchange::field_case::ReceivedHead;
 use crate::exchange::headers::{KEEP_ALIVE, PROXY_CONNECTION};
+use crate::exchange::sloppy::{self, ReasonPhrase};
 use crate::upstream::error::FailureReason;
 
 /// In bytes: enough for about 60 cookies of 4 KiB.
@@ -24,6 +27,8 @@ pub const MAX_FIELDS: usize = 256;
 fn max_head() -> usize {
     if portcullis_net::buffers::are_small() { MAX_SMALL_HEAD } else { MAX_HEAD }
 }
+
+const MALFORMED: FailureReason = FailureReason::InvalidResponse("malformed response head");
 /// Safety margin before a backend closes an idle connection.
 const TRANSIT_MARGIN: Duration = Duration::from_secs(1);
 
@@ -54,11 +59,15 @@ pub struct HeadReader {
     scanned: usize,
     /// The last head, if the case of field names is kept.
     pub received: Option<Box<ReceivedHead>>,
+    is_tolerant: bool,
+    /// Of the last head, if it is passed on.
+    pub phrase: Option<Box<ReasonPhrase>>,
 }
 
 impl HeadReader {
-    pub fn new(keeps_case: bool) -> Self {
-        Self { scanned: 0, received: keeps_case.then(|| Box::new(ReceivedHead(Bytes::new()))) }
+    pub fn new(keeps_case: bool, is_tolerant: bool) -> Self {
+        let received = keeps_case.then(|| Box::new(ReceivedHead(Bytes::new())));
+        Self { scanned: 0, received, is_tolerant, phrase: None }
     }
 
     /// Removes a complete head from the start of `input`. Returns `None` if more input is needed.
@@ -70,7 +79,7 @@ impl HeadReader {
         if self.scanned > 0 && !self.found_end(input) {
             return self.wait(input);
         }
-        match parse(input, method, self.received.as_deref_mut())? {
+        match self.parse(input, method)? {
             Some(head) => {
                 self.scanned = 0;
                 Ok(Some(head))
@@ -88,41 +97,67 @@ impl HeadReader {
         let unseen = input.get(self.scanned.saturating_sub(3)..).unwrap_or_default();
         unseen.windows(2).any(|pair| pair == b"\n\n") || unseen.windows(3).any(|three| three == b"\n\r\n")
     }
-}
 
-fn parse(
-    input: &mut BytesMut,
-    method: &Method,
-    received: Option<&mut ReceivedHead>,
-) -> Result<Option<ResponseHead>, FailureReason> {
-    let mut fields = [MaybeUninit::uninit(); MAX_FIELDS];
-    let mut response = httparse::Response::new(&mut []);
-    let parsed = httparse::ParserConfig::default().parse_response_with_uninit_headers(
-        &mut response,
-        input,
-        &mut fields,
-    );
-    let length = match parsed {
-        Ok(httparse::Status::Complete(length)) if length > max_head() => {
-            return Err(FailureReason::ResponseHeadTooLarge);
+    #[cold]
+    fn parse_sloppy(
+        &mut self,
+        input: &mut BytesMut,
+        method: &Method,
+    ) -> Result<Option<ResponseHead>, FailureReason> {
+        let ends =
+            [b"\n\n".as_slice(), b"\n\r\n"].map(|end| memmem::find(input, end).map(|at| at + end.len()));
+        let Some(end) = ends.into_iter().flatten().min() else { return Ok(None) };
+        let mut repaired = BytesMut::from(&*sloppy::repaired(&input.split_to(end)).ok_or(MALFORMED)?);
+        if !self.is_tolerant {
+            return Err(FailureReason::InvalidResponse("malformed response head (tolerant-http accepts it)"));
         }
-        Ok(httparse::Status::Complete(length)) => length,
-        Ok(httparse::Status::Partial) => return Ok(None),
-        Err(httparse::Error::TooManyHeaders) => return Err(FailureReason::ResponseHeadTooLarge),
-        Err(_) => return Err(FailureReason::InvalidResponse("malformed response head")),
-    };
-    let status = response.code.and_then(|code| StatusCode::from_u16(code).ok());
-    let status = status.ok_or(FailureReason::InvalidResponse("bad status code"))?;
-    let http11 = response.version == Some(1);
-
-    let head = input.get(..length).unwrap_or_default();
-    let headers = Fields::parsed(head, response.headers);
-    let mut headers = headers.ok_or(FailureReason::InvalidResponse("malformed header field"))?;
-    if let Some(received) = received {
-        received.0 = Bytes::copy_from_slice(head);
+        repaired.extend_from_slice(input);
+        *input = repaired;
+        self.parse(input, method)
     }
-    input.advance(length);
-    HopByHop::take(&mut headers, status)?.conclude(headers, status, http11, method).map(Some)
+
+    fn parse(
+        &mut self,
+        input: &mut BytesMut,
+        method: &Method,
+    ) -> Result<Option<ResponseHead>, FailureReason> {
+        let mut fields = [MaybeUninit::uninit(); MAX_FIELDS];
+        let mut response = httparse::Response::new(&mut []);
+        let parsed = httparse::ParserConfig::default().parse_response_with_uninit_headers(
+            &mut response,
+            input,
+            &mut fields,
+        );
+        let length = match parsed {
+            Ok(httparse::Status::Complete(length)) if length > max_head() => {
+                return Err(FailureReason::ResponseHeadTooLarge);
+            }
+            Ok(httparse::Status::Complete(length)) => length,
+            Ok(httparse::Status::Partial) => return Ok(None),
+            Err(httparse::Error::TooManyHeaders) => return Err(FailureReason::ResponseHeadTooLarge),
+            Err(httparse::Error::Status | httparse::Error::HeaderName | httparse::Error::HeaderValue) => {
+                return self.parse_sloppy(input, method);
+            }
+            Err(_) => return Err(MALFORMED),
+        };
+        let status = response.code.and_then(|code| StatusCode::from_u16(code).ok());
+        let status = status.ok_or(FailureReason::InvalidResponse("bad status code"))?;
+        let http11 = response.version == Some(1);
+
+        let head = input.get(..length).unwrap_or_default();
+        let headers = Fields::parsed(head, response.headers);
+        let mut headers = headers.ok_or(FailureReason::InvalidResponse("malformed header field"))?;
+        if self.is_tolerant {
+            let own = response.reason.filter(|it| !it.is_empty() && Some(*it) != status.canonical_reason());
+            self.phrase =
+                own.map(|own| Box::new(ReasonPhrase(status, Bytes::copy_from_slice(own.as_bytes()))));
+        }
+        if let Some(received) = &mut self.received {
+            received.0 = Bytes::copy_from_slice(head);
+        }
+        input.advance(length);
+        HopByHop::take(&mut headers, status)?.conclude(headers, status, http11, method).map(Some)
+    }
 }
 
 /// What the header says about framing and the connection.

@@ -17,6 +17,7 @@ fn encoded(request: Request<Upload>) -> String {
     let (parts, body) = message::Request::from(request).into_parts();
     let mut out = Vec::new();
     let head = OutgoingHead {
+        is_tolerant: false,
         parts: &parts,
         client_fields: &ClientFields::default(),
         interim: None,

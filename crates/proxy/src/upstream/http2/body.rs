@@ -5,14 +5,14 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use h2::RecvStream;
 use http::HeaderMap;
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http_body::{Frame, SizeHint};
 
 use super::exchange::{Http2Exchange, explain};
 use super::received;
 use crate::upstream::error::{Retry, UpstreamError};
 use crate::upstream::pieces::Pieces;
-use crate::upstream::trailers::strip_trailers;
+use crate::upstream::trailers::{strip_grpc_trailers, strip_trailers};
 use crate::upstream::upload_body::UploadBody;
 
 pub struct Http2ResponseBody<B> {
@@ -24,6 +24,7 @@ pub struct Http2ResponseBody<B> {
     /// flow-control window is released when it is read.
     pub(super) gathered: Pieces,
     data_ended: bool,
+    is_grpc: bool,
     /// Error that occurred while the client did not read.
     failure: Option<UpstreamError>,
 }
@@ -31,7 +32,17 @@ pub struct Http2ResponseBody<B> {
 impl<B: UploadBody> Http2ResponseBody<B> {
     pub fn new(exchange: Http2Exchange<B>, receive: RecvStream, headers: &HeaderMap) -> Self {
         let left = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-        Self { exchange, receive, left, gathered: Pieces::default(), data_ended: false, failure: None }
+        let is_grpc =
+            headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        Self {
+            exchange,
+            receive,
+            left,
+            gathered: Pieces::default(),
+            data_ended: false,
+            is_grpc,
+            failure: None,
+        }
     }
 
     pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
@@ -44,7 +55,7 @@ impl<B: UploadBody> Http2ResponseBody<B> {
             return Poll::Ready(frame.map(|frame| frame.map_err(|error| explain(error).retry(Retry::Never))));
         }
         // Progress in either direction resets the timeout: in a bidirectional stream the backend can be silent.
-        self.exchange.poll_late(wait, cx).map(|late| Some(Err(late)))
+        self.exchange.poll_late(wait, None, cx).map(|late| Some(Err(late)))
     }
 
     /// Sends the rest of the request body while the client does not read the response.
@@ -86,7 +97,11 @@ impl<B: UploadBody> Http2ResponseBody<B> {
         Poll::Ready(trailers.map(|trailers| {
             trailers.map(|mut trailers| {
                 received::correct(&mut trailers);
-                strip_trailers(&mut trailers);
+                if self.is_grpc {
+                    strip_grpc_trailers(&mut trailers)
+                } else {
+                    strip_trailers(&mut trailers)
+                }
                 Frame::trailers(trailers)
             })
         }))

@@ -14,7 +14,7 @@ use super::upload::Http2Upload;
 use crate::exchange::interim::Interim;
 use crate::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::upstream::multiplexed::lease::Lease;
-use crate::upstream::timer::{ExchangeTimer, Wait};
+use crate::upstream::timer::{ExchangeTimer, Patience, Wait};
 use crate::upstream::upload_body::UploadBody;
 
 pub struct Http2Exchange<B> {
@@ -34,6 +34,7 @@ pub struct PendingHead<'a> {
     pub sink: Option<&'a Interim>,
     /// Sends the body after this time, even without `100 Continue`.
     pub expectation: Option<Deadline>,
+    pub patience: &'a Patience<'a>,
 }
 
 impl<B: UploadBody> Http2Exchange<B> {
@@ -47,6 +48,7 @@ impl<B: UploadBody> Http2Exchange<B> {
             pending.interim += 1;
             self.timer.check_interim(pending.interim)?;
             if interim.status() == StatusCode::CONTINUE {
+                pending.patience.set_ignores_expect(false);
                 self.upload.resume();
                 continue;
             }
@@ -74,10 +76,11 @@ impl<B: UploadBody> Http2Exchange<B> {
             && let Some(expectation) = &mut pending.expectation
             && expectation.poll_passed(cx).is_ready()
         {
+            pending.patience.set_ignores_expect(true);
             self.upload.resume();
         }
         let wait = self.poll_upload(cx)?;
-        self.poll_late(wait, cx).map(Err)
+        self.poll_late(wait, Some(pending.patience), cx).map(Err)
     }
 
     /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
@@ -102,8 +105,13 @@ impl<B: UploadBody> Http2Exchange<B> {
     }
 
     /// Ready after a timeout without progress in either direction.
-    pub fn poll_late(&mut self, wait: Wait, cx: &mut Context<'_>) -> Poll<UpstreamError> {
-        let late = ready!(self.timer.poll(wait, |timeout| self.lease.time_left(timeout), cx));
+    pub fn poll_late(
+        &mut self,
+        wait: Wait,
+        patience: Option<&Patience<'_>>,
+        cx: &mut Context<'_>,
+    ) -> Poll<UpstreamError> {
+        let late = ready!(self.timer.poll(wait, &self.lease, patience, cx));
         // A backend that only stops reading a request body can still serve other streams.
         if wait == Wait::Read {
             self.lease.connection.set_unresponsive();

@@ -28,7 +28,7 @@ pub fn request_for(head: OutgoingHead<'_>, scheme: Scheme, body: &impl Body) -> 
     for (name, value) in client_fields.iter() {
         request.headers_mut().insert(name, value.clone());
     }
-    if let Some(length) = content_length(&parts.method, body) {
+    if let Some(length) = content_length(head, body) {
         request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(length));
     }
     Some(request)
@@ -57,8 +57,8 @@ fn headers_for(headers: &Fields, may_expect: bool) -> HeaderMap {
 }
 
 /// Omits a length of 0 for methods that usually have no body (RFC 9110, section 8.6).
-fn content_length(method: &Method, body: &impl Body) -> Option<u64> {
+fn content_length(head: OutgoingHead<'_>, body: &impl Body) -> Option<u64> {
     let length = body.size_hint().exact()?;
-    let expected = !matches!(*method, Method::GET | Method::HEAD | Method::DELETE);
-    (length > 0 || expected).then_some(length)
+    let expected = !matches!(head.parts.method, Method::GET | Method::HEAD | Method::DELETE);
+    (length > 0 || expected || head.states_no_body()).then_some(length)
 }

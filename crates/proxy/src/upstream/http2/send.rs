@@ -16,7 +16,7 @@ use crate::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::upstream::head::OutgoingHead;
 use crate::upstream::multiplexed::lease::Lease;
 use crate::upstream::replay::AttemptBody;
-use crate::upstream::timer::{CONTINUE_TIMEOUT, ExchangeTimer, Timeouts};
+use crate::upstream::timer::{ExchangeTimer, Patience};
 use crate::upstream::upload_body::UploadBody;
 
 pub async fn send<B: UploadBody>(
@@ -24,7 +24,7 @@ pub async fn send<B: UploadBody>(
     head: OutgoingHead<'_>,
     scheme: Scheme,
     body: AttemptBody<B>,
-    timeouts: Timeouts,
+    patience: &Patience<'_>,
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
     let request = request_for(head, scheme, &body).ok_or(FailureReason::ClientHost)?;
     let (expect, is_reused) = (request.headers().contains_key(EXPECT), lease.is_reused);
@@ -36,10 +36,12 @@ pub async fn send<B: UploadBody>(
         interim: 0,
         has_started: false,
         sink: head.interim,
-        expectation: expect.then(|| deadlines.deadline(CONTINUE_TIMEOUT)),
+        expectation: expect.then(|| patience.expectation(deadlines)).flatten(),
+        patience,
     };
-    let timer = ExchangeTimer::new(deadlines.deadline(timeouts.read), timeouts);
-    let mut exchange = Http2Exchange { upload: Http2Upload::new(stream, body, expect), timer, lease };
+    let timer = ExchangeTimer::new(deadlines, patience.timeouts);
+    let upload = Http2Upload::new(stream, body, pending.expectation.is_some());
+    let mut exchange = Http2Exchange { upload, timer, lease };
     match poll_fn(|cx| exchange.poll_head(&mut pending, cx)).await {
         Ok(response) => Ok(respond(exchange, response)),
         Err(error) => Err(error.on_connection(is_reused)),

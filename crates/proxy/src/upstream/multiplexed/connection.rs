@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::future::poll_fn;
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
@@ -13,6 +12,8 @@ use h2::client::{Builder, Connection, ResponseFuture, SendRequest};
 use h2::{Ping, PingPong, SendStream};
 use http::Request;
 use portcullis_net::deadlines::{Deadline, Deadlines, Tick};
+use portcullis_net::liveness::Probe;
+use portcullis_settings::dialect::Lifetime;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::cork::{Cork, Traffic};
@@ -35,7 +36,10 @@ const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// five minutes without other traffic.
 const PING_AGAIN: Duration = Duration::from_secs(310);
 /// Time for the PING reply. It starts again with any progress, because the PING or its reply can be behind much data.
+/// After it, the connection gets no new streams. The open ones keep their own timeouts, unless the host is gone.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often the host is then checked.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct SharedConnection {
     /// Cloned for each request, and never used to send one itself, so that it is always ready.
@@ -43,11 +47,12 @@ pub struct SharedConnection {
     activity: Rc<Activity>,
     traffic: Rc<Traffic>,
     last_used: Cell<Tick>,
-    is_used: Cell<bool>,
+    opened: Tick,
+    /// Number of streams so far.
+    streams: Cell<u32>,
     /// Value of `last_received` when a request timed out. The connection gets no new requests until the backend sends
     /// data.
     unresponsive: Cell<Option<Tick>>,
-    peer: Option<IpAddr>,
 }
 
 /// Shared with the task of the connection.
@@ -55,6 +60,16 @@ struct Activity {
     open: Cell<usize>,
     /// When the backend last sent data.
     last_received: Cell<Tick>,
+    /// The reply to a PING is late.
+    is_overdue: Cell<bool>,
+    /// `None` without a socket of its own, and once that is closed.
+    probe: Cell<Option<Probe>>,
+}
+
+impl Activity {
+    fn is_silent(&self) -> bool {
+        self.probe.get().is_some_and(Probe::is_silent)
+    }
 }
 
 impl SharedConnection {
@@ -62,7 +77,7 @@ impl SharedConnection {
     /// `window` is the flow-control window of each stream, in bytes.
     pub async fn establish<S: AsyncRead + AsyncWrite + Unpin + 'static>(
         stream: S,
-        peer: Option<IpAddr>,
+        probe: Option<Probe>,
         window: u32,
         deadlines: &Deadlines,
     ) -> Result<Rc<Self>, h2::Error> {
@@ -76,15 +91,25 @@ impl SharedConnection {
         })
         .await?;
         let now = deadlines.now();
-        let activity = Rc::new(Activity { open: Cell::new(0), last_received: Cell::new(now) });
+        let activity = Rc::new(Activity {
+            open: Cell::new(0),
+            last_received: Cell::new(now),
+            is_overdue: Cell::new(false),
+            probe: Cell::new(probe),
+        });
         tokio::task::spawn_local(drive(connection, cork, activity.clone(), traffic.clone()));
         let sender = RefCell::new(sender);
-        let (last_used, is_used, unresponsive) = (Cell::new(now), Cell::new(false), Cell::new(None));
-        Ok(Rc::new(Self { sender, activity, traffic, last_used, is_used, unresponsive, peer }))
+        let (last_used, streams, unresponsive) = (Cell::new(now), Cell::new(0), Cell::new(None));
+        Ok(Rc::new(Self { sender, activity, traffic, last_used, opened: now, streams, unresponsive }))
     }
 
-    pub fn peer(&self) -> Option<IpAddr> {
-        self.peer
+    /// Whether the host has stopped acknowledging.
+    pub fn is_silent(&self) -> bool {
+        self.activity.is_silent()
+    }
+
+    pub fn has_outlived(&self, lifetime: Lifetime) -> bool {
+        lifetime.is_over(self.streams.get(), || self.deadlines().now().since(self.opened))
     }
 
     pub fn deadlines(&self) -> &Deadlines {
@@ -100,9 +125,9 @@ impl SharedConnection {
         self.windows().max_header_list as usize
     }
 
-    /// Whether new data could have to wait for that of open streams.
+    /// Whether new data could have to wait for that of open streams, or for a busy peer.
     pub fn is_congested(&self, upload: UploadSize) -> bool {
-        self.traffic.is_blocked.get() || !self.windows().has_room(upload)
+        self.traffic.is_blocked.get() || self.activity.is_overdue.get() || !self.windows().has_room(upload)
     }
 
     /// Whether the connection accepts requests.
@@ -128,7 +153,7 @@ impl SharedConnection {
     /// Counts a stream as open. Returns whether there was one before.
     pub(super) fn enter(&self) -> bool {
         self.activity.open.set(self.activity.open.get() + 1);
-        self.is_used.replace(true)
+        self.streams.replace(self.streams.get().saturating_add(1)) > 0
     }
 
     pub(super) fn leave(&self) {
@@ -191,7 +216,7 @@ async fn drive<S: AsyncRead + AsyncWrite + Unpin>(
     activity: Rc<Activity>,
     traffic: Rc<Traffic>,
 ) {
-    let Some(pings) = connection.ping_pong() else { return };
+    let Some(pings) = connection.ping_pong() else { return activity.probe.set(None) };
     let deadline = traffic.deadlines.deadline(PING_INTERVAL);
     let mut watch = PingTimer { pings, pinged: false, last: None, activity, traffic, deadline };
     let ended = poll_fn(|cx| match poll(&mut connection, &cork, cx) {
@@ -201,7 +226,7 @@ async fn drive<S: AsyncRead + AsyncWrite + Unpin>(
     match ended.await {
         Some(Ok(())) => {}
         Some(Err(error)) => tracing::debug!(%error, "connection to an HTTP/2 backend ended"),
-        None => tracing::debug!("no PING reply from HTTP/2 backend, closing the connection"),
+        None => tracing::debug!("the host of an HTTP/2 backend does not respond, closing the connection"),
     }
 }
 
@@ -217,6 +242,12 @@ struct PingTimer {
     deadline: Deadline,
 }
 
+impl Drop for PingTimer {
+    fn drop(&mut self) {
+        self.activity.probe.set(None);
+    }
+}
+
 impl PingTimer {
     /// Ready if the backend is dead.
     fn poll_timeout(&mut self, cx: &mut Context<'_>) -> Poll<()> {
@@ -225,9 +256,10 @@ impl PingTimer {
                 if self.traffic.has_moved.take() {
                     self.deadline.reset(PING_TIMEOUT);
                 }
-                return self.deadline.poll_passed(cx);
+                return self.poll_gone(cx);
             }
             self.pinged = false;
+            self.activity.is_overdue.set(false);
         }
         if self.activity.open.get() == 0 {
             return Poll::Pending;
@@ -249,7 +281,19 @@ impl PingTimer {
         self.deadline.reset(PING_TIMEOUT);
         match self.pings.poll_pong(cx) {
             Poll::Ready(_) => Poll::Pending,
-            Poll::Pending => self.deadline.poll_passed(cx),
+            Poll::Pending => self.poll_gone(cx),
+        }
+    }
+
+    /// A server with one event loop answers no PING while it computes.
+    fn poll_gone(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        loop {
+            ready!(self.deadline.poll_passed(cx));
+            self.activity.is_overdue.set(true);
+            if self.activity.is_silent() {
+                return Poll::Ready(());
+            }
+            self.deadline.reset(PROBE_INTERVAL);
         }
     }
 }

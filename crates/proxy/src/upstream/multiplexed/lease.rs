@@ -10,6 +10,7 @@ use http::Request;
 
 use super::connection::SharedConnection;
 use super::windows::UploadSize;
+use crate::upstream::timer::Awaited;
 
 /// Released when dropped.
 pub struct Lease {
@@ -57,9 +58,14 @@ impl Lease {
             self.connection.windows().close(stream);
         }
     }
+}
 
-    /// Returns the rest of `timeout`, without the time in which the upload waited for other streams.
-    pub fn time_left(&self, timeout: Duration) -> Duration {
+impl Awaited for Lease {
+    fn is_silent(&self) -> bool {
+        self.connection.is_silent()
+    }
+
+    fn time_left(&self, timeout: Duration) -> Duration {
         let now = self.connection.deadlines().now();
         self.upload.map_or(Duration::ZERO, |stream| self.connection.windows().time_left(stream, timeout, now))
     }

@@ -30,7 +30,7 @@ async fn in_a_cluster_no_protocol_follows_a_name_to_loopback() {
         let stream =
             upstream.open_stream(&cluster, None, Duration::from_secs(60), Retries::default(), &admit);
         assert_eq!(reason(stream.await), REFUSED, "{host}");
-        assert_eq!(reason(upstream.open_datagrams(&cluster, &admit).await), REFUSED, "{host}");
+        assert_eq!(reason(upstream.live(&cluster, Duration::from_secs(60), &admit).await), REFUSED, "{host}");
     }
     assert_eq!(connections.get(), 0);
 }

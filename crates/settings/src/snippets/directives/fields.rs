@@ -56,8 +56,9 @@ impl Reader<'_> {
             ("proxy_hide_header", [name]) => headers.hidden.push(name.parse().ok()?),
             ("proxy_pass_header", [name]) if is_accel(name) => headers.pass_accel(&name.parse().ok()?),
             ("proxy_ignore_headers", fields) if fields.iter().any(|field| is_accel(field)) => {
-                headers.ignores_accel_redirect |=
-                    fields.iter().any(|field| field.eq_ignore_ascii_case("x-accel-redirect"));
+                let has = |name| fields.iter().any(|field| field.eq_ignore_ascii_case(name));
+                headers.ignores_accel_redirect |= has("x-accel-redirect");
+                headers.ignores_accel_buffering |= has("x-accel-buffering");
                 // The other `X-Accel-*` fields have no effect anyway.
                 let others = fields.iter().filter(|field| !is_accel(field));
                 self.findings.left_out.extend(others.map(|field| format!("{name} {field}").into()));

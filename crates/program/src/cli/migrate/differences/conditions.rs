@@ -333,9 +333,7 @@ pub fn blocked_despite_list(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn rate_without_buffering(case: &Case<'_>) -> Option<String> {
-    case.find(|it| {
-        it.route.policy.download_rate.is_some() && case.annotation("proxy-buffering") != Some("on")
-    })
+    case.find(|it| it.route.policy.download_rate.is_some() && !it.route.policy.buffers_response)
 }
 
 pub fn snippet_was_forbidden(case: &Case<'_>) -> Option<String> {

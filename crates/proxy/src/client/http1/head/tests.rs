@@ -3,7 +3,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing::fields::name;
 
-const LIMITS: HeadLimits = HeadLimits { bytes: 64 * 1024, fields: 100, keeps_case: false };
+const LIMITS: HeadLimits =
+    HeadLimits { bytes: 64 * 1024, fields: 100, keeps_case: false, is_tolerant: false };
 
 fn read(input: impl AsRef<[u8]>) -> Result<Option<Head>, HeadError> {
     take_head(&mut BytesMut::from(input.as_ref()), &mut 0, LIMITS)

@@ -10,9 +10,9 @@ use portcullis_telemetry::reasons::Reason;
 
 use super::verdict::Failure;
 use crate::client::body::RequestBody;
-use crate::client::body::buffered::BufferedBody;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::shares::Share;
+use crate::exchange::buffered::Buffered;
 use crate::exchange::record::Record;
 use crate::pipeline::buffering;
 use crate::pipeline::receive::request::ClientRequest;
@@ -70,7 +70,7 @@ impl ForwardedBody {
 }
 
 fn buffered(bytes: Bytes, memory: Share) -> RequestBody {
-    RequestBody::Buffered(Box::new(BufferedBody::new(None, bytes, memory)))
+    RequestBody::Buffered(Box::new(Buffered::complete(bytes, memory)))
 }
 
 fn refusal(error: &RequestBodyError) -> Box<Refusal> {

@@ -202,7 +202,7 @@ async fn requests_that_lose_their_connection_to_an_invalid_response_are_retried_
 async fn the_kernel_queues_little_data_of_a_shared_connection() {
     let endpoint = Endpoint::Address(replying("").await.0);
     let key = PoolKey { endpoint, tls: None, protocol: PoolProtocol::Http2, via: None };
-    let stream = upstream().connector.connect(&key, &"default".into()).await;
+    let stream = upstream().connector.connect(&key).await;
     let Ok(BackendStream::Tcp(tcp)) = &stream else { panic!("no socket") };
     assert_eq!(socket2::SockRef::from(&tcp).tcp_notsent_lowat().unwrap(), 128 << 10);
 }

@@ -328,19 +328,33 @@ async fn limits_interim_responses() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn pings_silent_backends() {
+async fn a_backend_that_answers_no_ping_keeps_its_requests_but_gets_no_more() {
     let deadlines = Deadlines::new();
     let upstream = Upstream::new(PoolLimits::default(), ClientTls::unverified(), deadlines.clone());
     let patient = RoutePolicy { read_timeout: Duration::from_secs(36_000), ..policy(BackendProtocol::H2c) };
-    // Accepts the request, but then does not even reply to a PING.
-    let gone = backend(|_, mut stream| async move {
-        stream.write_all(&NO_SETTINGS).await.unwrap();
-        let _ = stream.read_to_end(&mut Vec::new()).await;
+    // Its kernel still acknowledges.
+    let connections = Rc::new(Cell::new(0));
+    let counted = connections.clone();
+    let busy = backend(move |_, mut stream| {
+        counted.set(counted.get() + 1);
+        async move {
+            stream.write_all(&NO_SETTINGS).await.unwrap();
+            let _ = stream.read_to_end(&mut Vec::new()).await;
+        }
     });
-    let gone = cluster(&[gone.await]);
-    let asked = upstream.forward_plainly(&gone, &patient, post(""));
-    let (answer, ()) = tokio::join!(asked, wait(&deadlines, 3));
-    assert_eq!(answer.err().map(|error| error.reason), Some(FailureReason::Http2));
+    let (busy, limited) =
+        (cluster(&[busy.await]), RoutePolicy { read_timeout: Duration::from_secs(240), ..patient.clone() });
+    let ask =
+        async || upstream.forward_plainly(&busy, &limited, post("")).await.err().map(|error| error.reason);
+    let later = async {
+        wait(&deadlines, 3).await;
+        tokio::join!(ask(), wait(&deadlines, 6)).0
+    };
+    assert_eq!(
+        tokio::join!(ask(), later),
+        (Some(FailureReason::ReadTimeout), Some(FailureReason::ReadTimeout))
+    );
+    assert_eq!(connections.get(), 2);
     // Slow, but alive.
     let go = Rc::new(Notify::new());
     let ready = go.clone();

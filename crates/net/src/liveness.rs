@@ -1,0 +1,42 @@
+//! Tells a host that is gone from a process that is busy: the kernel of the second still acknowledges packets.
+
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
+use std::time::Duration;
+
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
+
+use crate::send_queue::tcp_state;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Unanswered probes after which the kernel closes the connection itself.
+const PROBES: u32 = 20;
+/// Time without an acknowledgement after which a host counts as gone.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// Must not be used after its socket is closed.
+#[derive(Clone, Copy)]
+pub struct Probe(RawFd);
+
+impl Probe {
+    pub fn of(socket: &TcpStream) -> Self {
+        Self(socket.as_raw_fd())
+    }
+
+    /// Whether the peer has stopped acknowledging. The first call starts keepalive probes, so that a later one can
+    /// also tell on a connection without traffic.
+    pub fn is_silent(self) -> bool {
+        // SAFETY: The owner of the socket keeps it open while it uses the probe.
+        let socket = unsafe { BorrowedFd::borrow_raw(self.0) };
+        let socket = SockRef::from(&socket);
+        if socket.keepalive().is_ok_and(|is_on| !is_on) {
+            let probes = TcpKeepalive::new().with_time(INTERVAL).with_interval(INTERVAL).with_retries(PROBES);
+            // Without them, only the timeouts apply.
+            let _ = socket.set_tcp_keepalive(&probes);
+        }
+        tcp_state(self.0).is_some_and(|state| {
+            let is_asking = state.tcpi_retransmits > 0 || state.tcpi_probes > 1;
+            is_asking && Duration::from_millis(state.tcpi_last_ack_recv.into()) >= SILENCE
+        })
+    }
+}

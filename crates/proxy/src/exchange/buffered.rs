@@ -1,0 +1,203 @@
+//! A body that can be read ahead of its receiver. What was read waits in a file, and its newest part in memory.
+
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::mem::take;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use http_body::{Body, Frame, SizeHint};
+use portcullis_net::buffers;
+
+use super::budgets::shares::Share;
+use super::budgets::{Exhausted, InFlight};
+use super::spool::{Read, SpoolError, SpoolFile};
+
+/// Bytes of one body. More go to a file.
+const MAX_IN_MEMORY: usize = 64 << 10;
+
+/// Returns a file with its count as an open descriptor.
+pub type OpenFile = dyn Fn() -> Result<(SpoolFile, InFlight), Exhausted>;
+
+/// `E` is the error of `B`.
+pub struct Buffered<B, E> {
+    /// `None` after its end.
+    pub source: Option<B>,
+    /// The trailers or the error with which it has ended.
+    pub end: Option<Result<Frame<Bytes>, E>>,
+    queue: Queue,
+}
+
+/// Why no more is read ahead.
+#[derive(Debug)]
+pub enum Overflow {
+    NoRoom(SpoolError),
+    NoDescriptor(Exhausted),
+    /// One of them was reported before, and lasts.
+    NoFile,
+}
+
+/// In order: the unread part of the file, the data that is being written, and `newest`.
+#[derive(Default)]
+struct Queue {
+    /// In bytes.
+    length: usize,
+    open: Option<Box<OpenFile>>,
+    file: Option<(SpoolFile, InFlight)>,
+    unread: std::ops::Range<usize>,
+    reading: Option<LocalBoxFuture<'static, io::Result<Read>>>,
+    writing: Option<LocalBoxFuture<'static, io::Result<()>>>,
+    /// Also data that could not be written, or that needs no file.
+    unwritten: Bytes,
+    newest: BytesMut,
+    /// Counts `newest`, if that has a budget.
+    memory: Option<Share>,
+    is_over_budget: bool,
+}
+
+impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
+    /// With `memory`, data that exceeds the share goes to a file too.
+    pub fn new(source: B, memory: Option<Share>, open: Box<OpenFile>) -> Self {
+        Self {
+            source: Some(source),
+            end: None,
+            queue: Queue { open: Some(open), memory, ..Queue::default() },
+        }
+    }
+
+    /// `memory` counts `data`.
+    pub fn complete(data: Bytes, memory: Share) -> Self {
+        let queue = Queue { length: data.len(), unwritten: data, memory: Some(memory), ..Queue::default() };
+        Self { source: None, end: None, queue }
+    }
+
+    /// Bytes that were read ahead.
+    pub fn waiting(&self) -> usize {
+        self.queue.length
+    }
+
+    /// Reads ahead. Ready at the end of the source, or if there is no room. Nothing is lost in either case.
+    pub fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Overflow>> {
+        while let Some(source) = &mut self.source {
+            ready!(self.queue.poll_room(cx))?;
+            match ready!(Pin::new(&mut *source).poll_frame(cx)) {
+                Some(Ok(frame)) if frame.is_data() => {
+                    self.queue.push(&frame.into_data().unwrap_or_default());
+                    self.source.take_if(|source| source.is_end_stream());
+                }
+                end => (self.source, self.end) = (None, end),
+            }
+        }
+        self.queue.poll_written(cx)
+    }
+
+    pub fn poll_frame(
+        &mut self,
+        cx: &mut Context<'_>,
+        unreadable: fn(io::Error) -> E,
+    ) -> Poll<Option<Result<Frame<Bytes>, E>>> {
+        if self.queue.length > 0 {
+            return self.queue.poll_pop(cx).map(|data| Some(data.map(Frame::data).map_err(unreadable)));
+        }
+        match &mut self.source {
+            Some(source) => Pin::new(source).poll_frame(cx),
+            None => Poll::Ready(self.end.take()),
+        }
+    }
+
+    pub fn is_end_stream(&self) -> bool {
+        self.queue.length == 0 && self.end.is_none() && self.source.as_ref().is_none_or(Body::is_end_stream)
+    }
+
+    pub fn size_hint(&self) -> SizeHint {
+        let left = match &self.source {
+            Some(source) => source.size_hint().exact(),
+            None => self.end.is_none().then_some(0),
+        };
+        left.map_or_else(SizeHint::default, |left| SizeHint::with_exact(left + self.queue.length as u64))
+    }
+}
+
+impl Queue {
+    fn push(&mut self, data: &[u8]) {
+        self.length += data.len();
+        self.newest.extend_from_slice(data);
+        self.is_over_budget |=
+            !data.is_empty() && self.memory.as_mut().is_some_and(|it| !it.grow(data.len()));
+    }
+
+    /// Moves the data in memory to the file, if it is too much.
+    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Overflow>> {
+        ready!(self.poll_written(cx))?;
+        let most = if self.memory.is_some() { MAX_IN_MEMORY } else { buffers::read_size(MAX_IN_MEMORY) };
+        if self.newest.len() <= most && !self.is_over_budget {
+            return Poll::Ready(Ok(()));
+        }
+        let open = self.open.as_ref().ok_or(Overflow::NoFile)?;
+        let (file, _) = match &mut self.file {
+            Some(file) => file,
+            none => match open() {
+                Ok(file) => none.insert(file),
+                Err(exhausted) => {
+                    self.open = None;
+                    return Poll::Ready(Err(Overflow::NoDescriptor(exhausted)));
+                }
+            },
+        };
+        let room = file.reserve(self.newest.len()).map_err(Overflow::NoRoom)?;
+        self.unwritten = take(&mut self.newest).freeze();
+        self.writing = Some(file.write(room, self.unwritten.clone()).boxed_local());
+        self.release_memory();
+        self.poll_written(cx)
+    }
+
+    fn poll_written(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Overflow>> {
+        let Some(writing) = &mut self.writing else { return Poll::Ready(Ok(())) };
+        let written = ready!(writing.poll_unpin(cx));
+        self.writing = None;
+        match written {
+            Ok(()) => self.unread.end += take(&mut self.unwritten).len(),
+            Err(_) => self.open = None,
+        }
+        Poll::Ready(written.map_err(|error| Overflow::NoRoom(error.into())))
+    }
+
+    /// The queue must not be empty.
+    fn poll_pop(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
+        if self.unread.is_empty() {
+            // After a failure, the data is still in memory.
+            let _ = ready!(self.poll_written(cx));
+        }
+        let data = match &mut self.file {
+            Some((file, _)) if !self.unread.is_empty() => {
+                let (start, size) =
+                    (self.unread.start, self.unread.len().min(buffers::read_size(MAX_IN_MEMORY)));
+                let reading =
+                    self.reading.get_or_insert_with(|| file.read(start..start + size).boxed_local());
+                let read = ready!(reading.poll_unpin(cx));
+                self.reading = None;
+                let data = file.settle(read?);
+                self.unread.start += data.len();
+                data
+            }
+            _ if !self.unwritten.is_empty() => take(&mut self.unwritten),
+            _ => take(&mut self.newest).freeze(),
+        };
+        self.length -= data.len();
+        if self.length == 0 {
+            (self.file, self.unread) = (None, 0..0);
+            self.release_memory();
+        }
+        Poll::Ready(Ok(data))
+    }
+
+    fn release_memory(&mut self) {
+        self.memory.iter_mut().for_each(|memory| memory.shrink(usize::MAX));
+        self.is_over_budget = false;
+    }
+}

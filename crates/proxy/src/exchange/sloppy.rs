@@ -1,0 +1,97 @@
+//! What `tolerant-http` accepts in the head of an HTTP/1 message. The gateway writes each head anew, so a line that it
+//! drops reaches no other parser.
+
+use bytes::Bytes;
+use http::{HeaderName, StatusCode};
+
+/// Extension of a response whose backend wrote its own reason phrase for this status.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReasonPhrase(pub StatusCode, pub Bytes);
+
+/// `head` without its lines that lack a colon or a valid name, and with spaces for control characters in values.
+/// `None` if that changes nothing, or if another parser could find other fields or another framing in it.
+#[cold]
+pub fn repaired(head: &[u8]) -> Option<Vec<u8>> {
+    let mut lines = head.split_inclusive(|byte| *byte == b'\n');
+    let first = lines.next()?;
+    let mut repaired = status_line(first).unwrap_or_else(|| first.to_vec());
+    for line in lines {
+        let text = line.strip_suffix(b"\r\n").or_else(|| line.strip_suffix(b"\n"))?;
+        let colon = text.iter().position(|byte| *byte == b':');
+        let (name, value) = text.split_at(colon.unwrap_or(text.len()));
+        let is_field = colon.is_some() && HeaderName::from_bytes(name).is_ok() && !name.contains(&b'"');
+        if text.is_empty() || is_field && !value.iter().any(is_control) {
+            repaired.extend_from_slice(line);
+            continue;
+        }
+        let has_space = name.iter().any(|byte| *byte == b' ' || byte.is_ascii_control());
+        if has_space || value.contains(&0) || value.contains(&b'\r') || resembles_framing(name) {
+            return None;
+        }
+        if is_field {
+            repaired.extend(text.iter().map(|byte| if is_control(byte) { b' ' } else { *byte }));
+            repaired.extend_from_slice(b"\r\n");
+        }
+    }
+    (repaired != head).then_some(repaired)
+}
+
+/// Rewrites one with further spaces, a subcode of IIS, or control characters in its phrase.
+fn status_line(line: &[u8]) -> Option<Vec<u8>> {
+    let (version, rest) =
+        line.split_at_checked("HTTP/1.1 ".len()).filter(|_| line.starts_with(b"HTTP/1."))?;
+    let (code, rest) = rest.trim_ascii().split_at_checked(3)?;
+    let (subcode, phrase) = rest.split_at(rest.iter().position(|byte| *byte == b' ').unwrap_or(rest.len()));
+    let phrase = phrase.iter().map(|byte| if is_control(byte) { b' ' } else { *byte });
+    let is_clear = matches!(subcode, [] | [b'.', ..]) && !rest.contains(&b'\r');
+    is_clear.then(|| [version, code].concat().into_iter().chain(phrase).chain(*b"\r\n").collect())
+}
+
+fn is_control(byte: &u8) -> bool {
+    byte.is_ascii_control() && *byte != b'\t'
+}
+
+fn resembles_framing(name: &[u8]) -> bool {
+    let letters = name.iter().filter(|byte| byte.is_ascii_alphabetic());
+    let letters: String = letters.map(|byte| char::from(byte.to_ascii_lowercase())).collect();
+    letters.contains("contentlength") || letters.contains("transferencoding") || letters == "host"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn repair(line: &str) -> Option<String> {
+        let head = repaired(format!("HTTP/1.1 200 OK\r\n{line}\r\nb: 1\r\n\r\n").as_bytes())?;
+        let head = String::from_utf8(head).unwrap();
+        Some(head.strip_prefix("HTTP/1.1 200 OK\r\n").unwrap().strip_suffix("b: 1\r\n\r\n").unwrap().into())
+    }
+
+    #[test]
+    fn repairs_lines_with_one_meaning() {
+        for line in ["nosniff", "X-Debug[0]: 1", ": 1", "größe: 1"] {
+            assert_eq!(repair(line).as_deref(), Some(""), "{line}");
+        }
+        assert_eq!(repair("a: 1\u{1}2\u{7f}").as_deref(), Some("a: 1 2 \r\n"));
+        assert_eq!(repair("a: 1"), None);
+    }
+
+    #[test]
+    fn repairs_status_lines() {
+        let repair = |line: &str| repaired(format!("HTTP/1.1 {line}\r\n\r\n").as_bytes());
+        for line in ["401.1 Access denied", " 401 Access denied", "401 Access\u{1}denied"] {
+            assert_eq!(repair(line).unwrap(), b"HTTP/1.1 401 Access denied\r\n\r\n");
+        }
+        assert_eq!(["4011 Denied", "401.1 a\rb: 1", "abc"].map(repair), [None, None, None]);
+    }
+
+    #[test]
+    fn leaves_lines_that_could_change_the_framing() {
+        let framing =
+            ["Content-Length", "Content-Length=5", "Content-Length: 5\u{b}", "[Transfer-Encoding]: chunked"];
+        let fields = [" folded", "\tb: 2", "a : 1", "a b: 1", "a: 1\rb: 2", "a: \0", "a\rb", "Host: a\u{1}"];
+        for line in framing.into_iter().chain(fields) {
+            assert_eq!(repair(&format!("odd\r\n{line}")), None, "{line:?}");
+        }
+    }
+}

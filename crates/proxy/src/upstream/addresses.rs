@@ -1,0 +1,99 @@
+//! The endpoints that a backend has now: the addresses of its name, or those of a newer snapshot.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::clusters::resolution::LiveCluster;
+use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::policies;
+
+use super::choice::Attempts;
+use super::error::{FailureReason, UpstreamError, connect_timeout};
+use super::{Admit, Transport, Upstream};
+
+/// Finds a backend in the newest snapshot.
+pub type FindCluster = dyn Fn(&ClusterKey) -> Option<Arc<Cluster>>;
+
+impl Upstream {
+    /// The backend for a URL of `owner`.
+    pub fn backend_of(&self, owner: &ObjectName, endpoint: &Endpoint, ejects: bool) -> Cluster {
+        self.connector.resolver.backend_of(owner, endpoint, ejects)
+    }
+
+    /// `cluster`, or the addresses of its name. A lookup counts as an attempt to connect to the name.
+    pub async fn live<'a>(
+        &self,
+        cluster: &'a Cluster,
+        timeout: Duration,
+        admit: &Admit<'_>,
+    ) -> Result<LiveCluster<'a>, UpstreamError> {
+        let resolver = &self.connector.resolver;
+        if let Some(current) = resolver.current(cluster) {
+            return Ok(LiveCluster::Newer(current));
+        }
+        let Some(choice) = cluster.name().and_then(|_| Attempts::relayed().next(cluster, None)) else {
+            return Ok(LiveCluster::Configured(cluster));
+        };
+        admit(choice.endpoint)?;
+        let lookup = async {
+            let dial = choice.dial(&self.deadlines, timeout);
+            dial.conclude(resolver.resolve(cluster).await)
+        };
+        let resolved = self.deadlines.timeout(timeout, lookup).await;
+        resolved.unwrap_or_else(|_| Err(connect_timeout())).map(LiveCluster::Newer)
+    }
+
+    /// The newest form of `configured`, if `endpoint` has left it.
+    pub(super) fn without(&self, configured: &Cluster, endpoint: &Endpoint) -> Option<Arc<Cluster>> {
+        // The key of a URL can equal that of a Service. Only the versions of one backend share it.
+        let newest = (self.find_cluster)(&configured.key).filter(|it| Arc::ptr_eq(&it.key, &configured.key));
+        let newest = match newest.as_deref().unwrap_or(configured) {
+            named if named.name().is_some() => self.connector.resolver.current(named),
+            _ => newest,
+        };
+        newest.filter(|newest| !newest.endpoints.iter().any(|other| other.is_same_server(endpoint)))
+    }
+
+    /// All addresses of the server of `cluster`, including those to which no connection may be opened.
+    pub async fn look_up(
+        &self,
+        cluster: &Cluster,
+        timeout: Duration,
+    ) -> Result<Vec<SocketAddr>, UpstreamError> {
+        let Some(endpoint) = cluster.endpoints.first() else { return Ok(Vec::new()) };
+        self.addresses_of(&cluster.key.service, &Endpoint::clone(endpoint).of_operator(), timeout).await
+    }
+
+    /// The addresses of a tenant's `host` that the gateway may connect to for itself. `None` outside a cluster, where
+    /// the author of a URL owns the machine.
+    pub async fn permitted_addresses(
+        &self,
+        host: &str,
+        port: u16,
+        namespace: &Arc<str>,
+    ) -> Option<Result<Vec<SocketAddr>, UpstreamError>> {
+        let resolver = &self.connector.resolver;
+        resolver.api_server.as_ref()?;
+        let owner = ObjectName { namespace: namespace.clone(), name: host.into() };
+        let found =
+            self.addresses_of(&owner, &Endpoint::Name { host: host.into(), port }, Duration::MAX).await;
+        Some(found.and_then(|mut addresses| {
+            addresses.retain(|address| !(resolver.is_protected)(address.ip()));
+            let denial = FailureReason::Denied(policies::Reason::Undecidable);
+            if addresses.is_empty() { Err(denial.into()) } else { Ok(addresses) }
+        }))
+    }
+
+    async fn addresses_of(
+        &self,
+        owner: &ObjectName,
+        endpoint: &Endpoint,
+        timeout: Duration,
+    ) -> Result<Vec<SocketAddr>, UpstreamError> {
+        let cluster = self.backend_of(owner, endpoint, true);
+        let live = self.live(&cluster, timeout, &|_| Ok(Transport::default())).await?;
+        Ok(live.endpoints.iter().flat_map(|endpoint| endpoint.addresses()).collect())
+    }
+}

@@ -1,0 +1,183 @@
+//! Finds the addresses of a name, and how long they are valid (`docs/adr/0072-names-are-endpoints.md`).
+//!
+//! The files of the system are read for each lookup, as the C library does.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use hickory_resolver::config::{ResolveHosts, ResolverConfig, ResolverOpts};
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
+use hickory_resolver::proto::op::Query;
+use hickory_resolver::proto::rr::{Name, Record, RecordType};
+use hickory_resolver::{Hosts, Resolver, TokioResolver, system_conf};
+use portcullis_base::names::domains::is_within;
+use portcullis_base::outgoing::lookup;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+/// For addresses from the C library, which returns no TTL.
+const SYSTEM_TTL: Duration = Duration::from_secs(5);
+/// After this time without an answer, the next server is asked too.
+const NEXT_SERVER: Duration = Duration::from_secs(1);
+/// The wait for the other family, because some servers drop queries for IPv6 addresses.
+const OTHER_FAMILY: Duration = Duration::from_millis(500);
+
+pub struct Found {
+    /// At least one. The first is in the preferred family.
+    pub addresses: Vec<SocketAddr>,
+    pub ttl: Duration,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum LookupError {
+    #[error("{0}")]
+    Absent(io::Error),
+    /// The name may exist.
+    #[error("the DNS server failed: {0}")]
+    Failed(String),
+}
+
+/// The contents of `resolv.conf`.
+pub struct Servers(pub ResolverConfig, pub ResolverOpts);
+
+pub async fn look_up(host: &str, port: u16) -> Result<Found, LookupError> {
+    let text = host.to_owned();
+    if let Ok(Some((name, servers))) = spawn_blocking(move || servers_for(&text)).await
+        && let Some(found) = servers.search(&name, port).await?
+    {
+        return Ok(found);
+    }
+    // The system can have other sources than DNS, such as mDNS.
+    match lookup::addresses(host, port).await.map_err(LookupError::Absent)? {
+        addresses if addresses.is_empty() => Err(LookupError::Absent(io::ErrorKind::NotFound.into())),
+        addresses => Ok(Found { addresses, ttl: SYSTEM_TTL }),
+    }
+}
+
+/// Blocks. `None` if the system does not use DNS for `host`.
+fn servers_for(host: &str) -> Option<(Name, Servers)> {
+    if host.parse::<IpAddr>().is_ok() || is_within(host.trim_end_matches('.'), "localhost") {
+        return None;
+    }
+    let (name, hosts) = (Name::from_ascii(host).ok()?, Hosts::from_system().unwrap_or_default());
+    let is_listed = |kind| hosts.lookup_static_host(&Query::query(name.clone(), kind)).is_some();
+    let is_local = is_listed(RecordType::A) || is_listed(RecordType::AAAA);
+    let (config, options) = system_conf::read_system_conf().ok().filter(|_| !is_local)?;
+    Some((name, Servers(config, options)))
+}
+
+impl Servers {
+    /// Tries the search list. `None` if no candidate exists. The search of hickory would take a failure for absence,
+    /// and never leave a server that is down.
+    pub async fn search(self, name: &Name, port: u16) -> Result<Option<Found>, LookupError> {
+        let candidates = self.candidates(name);
+        let Self(config, mut options) = self;
+        options.use_hosts_file = ResolveHosts::Never;
+        options.cache_size = 0;
+        let servers = config.name_servers().iter().map(|server| {
+            let alone = ResolverConfig::from_parts(None, Vec::new(), vec![server.clone()]);
+            let builder = Resolver::builder_with_config(alone, TokioRuntimeProvider::default());
+            builder.with_options(options.clone()).build().map_err(|it| LookupError::Failed(it.to_string()))
+        });
+        let (mut servers, mut failure) = (servers.collect::<Result<Vec<_>, _>>()?, None);
+        for name in candidates {
+            let records = match ask_in_turn(&servers, &name).await {
+                Ok((at, records)) => {
+                    servers.rotate_left(at);
+                    records
+                }
+                Err(error) => {
+                    failure = Some(error);
+                    continue;
+                }
+            };
+            let addresses = records.iter().filter_map(|record| record.data.ip_addr());
+            let mut addresses: Vec<_> = addresses.map(|address| SocketAddr::new(address, port)).collect();
+            addresses.sort_by_cached_key(|address| (!has_route(*address), address.is_ipv6()));
+            // A CNAME can expire before the addresses.
+            if let Some(ttl) = records.iter().map(|record| record.ttl).min().filter(|_| !addresses.is_empty())
+            {
+                return Ok(Some(Found { addresses, ttl: Duration::from_secs(ttl.into()) }));
+            }
+        }
+        failure.map_or(Ok(None), Err)
+    }
+
+    /// In the order of resolv.conf(5).
+    fn candidates(&self, name: &Name) -> Vec<Name> {
+        let Self(config, options) = self;
+        let own_domain = config.domain().filter(|_| config.search().is_empty());
+        let domains = config.search().iter().chain(own_domain).filter(|_| !name.is_fqdn());
+        let mut all: Vec<_> = domains.filter_map(|domain| name.clone().append_domain(domain).ok()).collect();
+        let is_first = usize::from(name.num_labels()) > options.ndots;
+        all.insert(if is_first { 0 } else { all.len() }, name.clone());
+        all.iter_mut().for_each(|name| name.set_fqdn(true));
+        all
+    }
+}
+
+/// Returns the first answer, with the position of its server.
+async fn ask_in_turn(servers: &[TokioResolver], name: &Name) -> Result<(usize, Vec<Record>), LookupError> {
+    let mut attempts =
+        servers.iter().enumerate().map(async |(at, server)| Ok((at, ask(server, name).await?)));
+    let (mut pending, mut failure) = (FuturesUnordered::new(), LookupError::Failed("there is none".into()));
+    loop {
+        pending.extend(attempts.next());
+        match timeout(NEXT_SERVER, pending.next()).await {
+            Ok(Some(Ok(answer))) => return Ok(answer),
+            Ok(Some(Err(error))) => failure = error,
+            Ok(None) => return Err(failure),
+            Err(_) => {}
+        }
+    }
+}
+
+/// Empty if the name has no address.
+async fn ask(server: &TokioResolver, name: &Name) -> Result<Vec<Record>, LookupError> {
+    let queries = [RecordType::A, RecordType::AAAA].map(|kind| server.lookup(name.clone(), kind));
+    let (mut queries, mut records, mut failure) = (FuturesUnordered::from_iter(queries), Vec::new(), None);
+    let mut patience = Duration::MAX;
+    while let Ok(Some(outcome)) = timeout(patience, queries.next()).await {
+        match outcome {
+            Ok(lookup) => {
+                records.extend_from_slice(lookup.answers());
+                patience = OTHER_FAMILY;
+            }
+            Err(error) if error.is_nx_domain() => patience = OTHER_FAMILY,
+            Err(error) if error.is_no_records_found() => {}
+            Err(error) => failure = Some(LookupError::Failed(error.to_string())),
+        }
+    }
+    failure.filter(|_| records.is_empty()).map_or(Ok(records), Err)
+}
+
+/// Connecting a UDP socket sends nothing.
+fn has_route(address: SocketAddr) -> bool {
+    let any: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    UdpSocket::bind((any, 0)).and_then(|socket| socket.connect(address)).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn candidates(configuration: &str, name: &str) -> String {
+        let (config, options) =
+            system_conf::parse_resolv_conf(format!("nameserver 127.0.0.1\n{configuration}")).unwrap();
+        let all = Servers(config, options).candidates(&Name::from_ascii(name).unwrap());
+        Vec::from_iter(all.iter().map(Name::to_string)).join(" ")
+    }
+
+    #[test]
+    fn the_search_list_precedes_names_with_few_dots() {
+        let pod = "search shop.svc svc\noptions ndots:2";
+        assert_eq!(candidates(pod, "db.shop"), "db.shop.shop.svc. db.shop.svc. db.shop.");
+        assert_eq!(candidates(pod, "a.b.c"), "a.b.c. a.b.c.shop.svc. a.b.c.svc.");
+        assert_eq!(candidates(pod, "db.shop."), "db.shop.");
+        assert_eq!(candidates("domain corp", "db"), "db.corp. db.");
+    }
+}

@@ -1,0 +1,51 @@
+//! Settings whose default depends on the controller class.
+
+use std::time::Duration;
+
+use crate::Settings;
+use crate::flags::NGINX_CONTROLLER;
+
+/// After this many requests or this time, a connection takes no new request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lifetime {
+    pub requests: u32,
+    pub time: Duration,
+}
+
+impl Lifetime {
+    pub const UNLIMITED: Self = Self { requests: u32::MAX, time: Duration::MAX };
+
+    #[inline]
+    pub fn is_over(self, requests: u32, age: impl FnOnce() -> Duration) -> bool {
+        requests >= self.requests || self.time != Duration::MAX && age() >= self.time
+    }
+}
+
+impl Settings {
+    /// Whether Ingresses behave as in ingress-nginx.
+    pub fn is_nginx(&self) -> bool {
+        self.controller_class == NGINX_CONTROLLER
+    }
+
+    pub fn buffers_requests(&self) -> bool {
+        self.proxy_request_buffering.map_or_else(|| self.is_nginx(), |stated| stated.0)
+    }
+
+    /// For connections and Ingresses. Other routes are tolerant only if the setting has a value.
+    pub fn is_tolerant(&self) -> bool {
+        self.tolerant_http.map_or_else(|| self.is_nginx(), |stated| stated.0)
+    }
+
+    pub fn requests_per_client_connection(&self) -> u32 {
+        self.keep_alive_requests.or(self.is_nginx().then_some(1000)).unwrap_or(u32::MAX)
+    }
+
+    pub fn upstream_lifetime(&self) -> Lifetime {
+        let of_nginx = Lifetime { requests: 10_000, time: Duration::from_secs(3600) };
+        let default = if self.is_nginx() { of_nginx } else { Lifetime::UNLIMITED };
+        Lifetime {
+            requests: self.upstream_keepalive_requests.unwrap_or(default.requests),
+            time: self.upstream_keepalive_time.unwrap_or(default.time),
+        }
+    }
+}

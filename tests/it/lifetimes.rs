@@ -1,0 +1,186 @@
+//! Connections end after their number of requests or their time, and requests follow names and endpoints that move.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use h2::server::Builder;
+use portcullis::testing::backend::Backend;
+use portcullis::testing::eventually;
+use portcullis::testing::frames::GOAWAY;
+use portcullis::testing::tcp::TcpBackend;
+
+use crate::gateway::{Gateway, Setup};
+use crate::http2_backends;
+use crate::manifests::{Ingress, service};
+use crate::network::Network;
+use crate::nginx_class::NGINX;
+
+const A: &str = "a.example";
+
+#[test]
+fn a_client_connection_ends_in_order_with_its_last_request() {
+    let backend = Backend::echo();
+    let gateway = Gateway::with(&backend, &["keep-alive-requests: 3"]);
+    let mut client = gateway.client();
+    let closes = [(); 3].map(|()| client.get(A, "/").field("connection") == Some("close"));
+    assert_eq!(closes, [false, false, true]);
+    client.assert_closed();
+
+    let mut client = gateway.frames();
+    for stream in [1, 3] {
+        client.get(stream, A, "/");
+        let frame = client.find(|frame| frame.status().is_some() || frame.kind == GOAWAY).unwrap();
+        assert_eq!(frame.status(), Some(200));
+    }
+    client.get(5, A, "/");
+    let ends =
+        [(); 2].map(|()| client.find(|frame| frame.status().is_some() || frame.kind == GOAWAY).unwrap());
+    assert_eq!(
+        ends.map(|frame| frame.status()).into_iter().collect::<BTreeSet<_>>(),
+        [None, Some(200)].into()
+    );
+}
+
+#[test]
+fn only_the_class_of_nginx_limits_requests_by_default() {
+    let backend = Backend::echo();
+    for (settings, expected) in [(&[][..], None), (&[NGINX], Some(1000))] {
+        let gateway = Gateway::with(&backend, settings);
+        let mut client = gateway.client();
+        assert_eq!((1..=1010).find(|_| client.get(A, "/").field("connection").is_some()), expected);
+    }
+}
+
+#[test]
+fn connections_to_backends_are_replaced() {
+    for (setting, is_counted) in
+        [("upstream-keepalive-requests: 4", true), ("upstream-keepalive-time: 1s", false)]
+    {
+        let http1 = Backend::echo();
+        let (http2, connections) = http2_backends::backend(&Builder::new(), |_, mut respond| async move {
+            http2_backends::answer(&mut respond, "ok");
+        });
+        let counts: [(_, _, &dyn Fn() -> usize); 2] = [
+            (http1.address(), "HTTP", &|| http1.connections()),
+            (http2, "GRPC", &|| connections.load(Ordering::Relaxed)),
+        ];
+        for (address, protocol, count) in counts {
+            let gateway = Gateway::in_front_of(address, &[("backend-protocol", protocol)], &[setting]);
+            let (mut client, mut requests) = (gateway.client(), 0);
+            eventually("a third connection", || {
+                assert_eq!(client.get(A, "/").status, 200);
+                requests += 1;
+                count() == 3
+            });
+            assert!(!is_counted || requests == 9, "{protocol}: {requests}");
+        }
+    }
+}
+
+/// Answers each request with `name`, or never without one. Also returns the number of requests.
+fn server(address: &str, name: Option<&'static str>) -> Arc<AtomicUsize> {
+    let requests = Arc::<AtomicUsize>::default();
+    let counted = requests.clone();
+    TcpBackend::serve(TcpListener::bind(address).unwrap(), move |mut connection| {
+        while connection.read(&mut [0; 4096]).is_ok_and(|length| length > 0) {
+            counted.fetch_add(1, Ordering::Relaxed);
+            if let Some(name) = name {
+                let _ = write!(connection, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{name}", name.len());
+            }
+        }
+    });
+    requests
+}
+
+/// Serves `store.corp` on port 53 with a TTL of one second. Without addresses, it fails.
+fn dns_server(addresses: Arc<Mutex<Vec<Ipv4Addr>>>) {
+    let socket = UdpSocket::bind("127.0.0.1:53").unwrap();
+    thread::spawn(move || {
+        let mut query = [0; 512];
+        while let Ok((_, peer)) = socket.recv_from(&mut query) {
+            let question = &query[12..17 + query[12..].iter().position(|byte| *byte == 0).unwrap()];
+            let (exists, mut found) =
+                (question.starts_with(b"\x05store\x04corp\0"), addresses.lock().unwrap().clone());
+            let code = if found.is_empty() { 2 } else { 3 * u8::from(!exists) };
+            found.retain(|_| exists && question.ends_with(&[0, 1, 0, 1]));
+            let mut response =
+                [&query[..2], &[0x81, 0x80 | code, 0, 1, 0, found.len() as u8, 0, 0, 0, 0], question]
+                    .concat();
+            found.iter().for_each(|it| {
+                response.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4].iter().chain(&it.octets()))
+            });
+            socket.send_to(&response, peer).unwrap();
+        }
+    });
+}
+
+#[test]
+#[ignore = "requires root and iproute2: cargo xtask test it"]
+fn backends_login_services_and_mirrors_follow_their_names() {
+    Network::new(&["gateway"]).on("gateway", || {
+        let [old, new, other] = [1, 2, 3].map(|number| Ipv4Addr::new(127, 0, 0, number));
+        let addresses = Arc::new(Mutex::new(vec![old]));
+        dns_server(addresses.clone());
+        let subrequests = [(old, "old"), (new, "new"), (other, "other")].map(|(address, name)| {
+            [80, 81, 82].map(|port| server(&format!("{address}:{port}"), Some(name)))
+        });
+        let ingress = Ingress::new("a", A)
+            .path("Prefix", "/", "store")
+            .annotation("auth-url", "http://store.corp:81/")
+            .annotation("mirror-target", "http://store.corp:82/");
+        // The first server is down.
+        let gateway = Setup::new()
+            .resolver("nameserver 127.0.0.9\nnameserver 127.0.0.1\nsearch lab corp\n")
+            .manifest("apiVersion: v1\nkind: Service\nmetadata: {name: store}\nspec: {type: ExternalName, externalName: store}")
+            .ingress(&ingress)
+            .start();
+        let mut client = gateway.client();
+        assert_eq!(client.get(A, "/").text(), "old");
+
+        *addresses.lock().unwrap() = vec![new, other];
+        eventually("all kinds of requests at both new addresses", || {
+            assert_eq!(client.get(A, "/").status, 200);
+            subrequests[1..].iter().flatten().all(|requests| requests.load(Ordering::Relaxed) > 0)
+        });
+        addresses.lock().unwrap().clear();
+        eventually("a failed lookup", || {
+            assert!(matches!(&*client.get(A, "/").text(), "new" | "other"));
+            gateway.log().contains("its last addresses stay in use")
+        });
+        assert!(matches!(&*client.get(A, "/").text(), "new" | "other"));
+    });
+}
+
+#[test]
+#[ignore = "requires root and iproute2: cargo xtask test it"]
+fn a_request_leaves_a_removed_endpoint_only_if_its_host_is_gone() {
+    let network = Network::new(&["gateway", "lost", "draining", "new"]);
+    let lost = network.on("lost", || server("10.77.0.2:80", None));
+    let draining = network.on("draining", || server("10.77.0.3:80", None));
+    let new = network.on("new", || server("10.77.0.4:80", Some("new")));
+    let services = |first: u8, second: u8| {
+        let at = |number| [SocketAddr::from(([10, 77, 0, number], 80))];
+        service("lost", &at(first)) + &service("draining", &at(second))
+    };
+    network.on("gateway", || {
+        let ingress =
+            Ingress::new("a", A).path("Prefix", "/lost", "lost").path("Prefix", "/draining", "draining");
+        let gateway = Setup::new().named("services.yaml", &services(2, 3)).ingress(&ingress).start();
+        let [_waiting, _post, mut get] = ["GET /draining", "POST /lost", "GET /lost"].map(|line| {
+            let mut client = gateway.client();
+            client.send(format!("{line} HTTP/1.1\r\nHost: {A}\r\n\r\n"));
+            client
+        });
+        eventually("the requests", || {
+            lost.load(Ordering::Relaxed) == 2 && draining.load(Ordering::Relaxed) == 1
+        });
+        network.unplug("lost");
+        gateway.write("services.yaml", &services(4, 4));
+        assert_eq!(get.response().text(), "new");
+        assert_eq!(new.load(Ordering::Relaxed), 1);
+    });
+}
