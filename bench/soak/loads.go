@@ -43,6 +43,7 @@ var loads = []load{
 	{"mirrors", 100, http1("POST / HTTP/1.1\r\nHost: mirror.test\r\nContent-Length: 99999999\r\n\r\n", 1)},
 	{"hung login service", 12, http2("login.test", "/", 4, "cookie", cookie)},
 	{"unfinished heads", 1000, http1("GET / HTTP/1.1\r\nCookie: "+strings.Repeat(cookie, 4), 0)},
+	{"silent handshakes", 1500, func(running context.Context, g *gateway) { _, _ = dial(running, g.https) }},
 	{"objects", 1, objects},
 }
 

@@ -1,5 +1,6 @@
 // Soak runs waves of all kinds of overload at once against a gateway with a memory limit. It exits with 1 unless the
 // gateway stays within the limit, answers a healthy host and its probes, and returns the memory after each wave.
+// Crowds of honest clients come first, and must lose nothing.
 package main
 
 import (
@@ -28,7 +29,7 @@ func main() {
 	minutes := flag.Int("minutes", 3, "number of waves, each of one minute")
 	limit := flag.Int("limit", 256, "memory-limit in MiB")
 	workers := flag.Int("workers", 2, "number of workers")
-	only := flag.String("only", "", "regular expression for the kinds of load; default: all")
+	only := flag.String("only", "", "regular expression for the crowds and the kinds of load; default: all")
 	cgroup := flag.String("cgroup", "", "folder of a cgroup whose limit replaces the setting")
 	flag.Parse()
 	selected, err := regexp.Compile(*only)
@@ -57,6 +58,17 @@ func run(g *gateway, waves int, selected *regexp.Regexp, limit int) (failures []
 	observers := observe(watching, g)
 	time.Sleep(2 * time.Second)
 	start, highest, kept := g.memory(), usage{}, 0
+	var rows string
+	for _, crowd := range crowds {
+		if selected.MatchString(crowd.name) {
+			peak, turnedAway, lost := crowd.gather(g)
+			rows += fmt.Sprintf("| %d %s | %d turned away, %d thrown out; %s |\n", crowd.clients, crowd.name, turnedAway, len(lost), peak)
+			check(len(lost) == 0, "%s: %v", crowd.name, lost[:min(len(lost), 3)])
+			check(turnedAway == 0 || !crowd.fits, "%s: some got 503", crowd.name)
+			highest = higher(highest, peak)
+			time.Sleep(rest / 4)
+		}
+	}
 	for number := 1; number <= waves; number++ {
 		peak := runWave(g, selected)
 		time.Sleep(rest)
@@ -66,7 +78,7 @@ func run(g *gateway, waves int, selected *regexp.Regexp, limit int) (failures []
 	}
 	stop()
 	fmt.Printf("| figure | value |\n|---|---|\n| memory at the start | %s |\n| peak | %s |\n", start, highest)
-	fmt.Printf("| most after a wave | %d MiB |\n", kept/mib)
+	fmt.Printf("| most after a wave | %d MiB |\n%s", kept/mib, rows)
 	check(highest.total() <= limit, "the peak is above the limit")
 	check(kept <= start.total()+maxKept, "the memory did not return")
 	for _, observer := range observers {

@@ -74,13 +74,17 @@ func answer(response http.ResponseWriter, request *http.Request) {
 				return
 			}
 		}
-	case "/socket":
+	case "/socket", "/chat":
 		connection, _, err := http.NewResponseController(response).Hijack()
 		if err != nil {
 			return
 		}
 		defer connection.Close()
 		_, err = io.WriteString(connection, "HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
+		if request.URL.Path == "/chat" {
+			_, _ = io.CopyBuffer(struct{ io.Writer }{connection}, struct{ io.Reader }{connection}, make([]byte, 64))
+			return
+		}
 		for err == nil {
 			_, err = connection.Write(page)
 		}
