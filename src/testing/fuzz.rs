@@ -11,7 +11,7 @@ pub use portcullis_proxy::fuzz::{
     request_head,
 };
 pub use portcullis_snapshot::fuzz::path;
-pub use portcullis_sources::fuzz::{dns_response, manifests, renewal_info};
+pub use portcullis_sources::fuzz::{manifests, renewal_info};
 pub use portcullis_store::fuzz::{annotation, plain_yaml};
 pub use portcullis_telemetry::fuzz::{otlp_reply, traceparent};
 pub use portcullis_tls::fuzz::{certificate_path, client_hello, spiffe_id};
@@ -63,7 +63,6 @@ mod tests {
                 pem_pair,
                 manifests,
                 plain_yaml,
-                dns_response,
                 proxy_header,
                 client_hello,
                 ocsp_response,

@@ -6,17 +6,9 @@ use portcullis_base::document::Element;
 use portcullis_store::objects::{Object, ReadyPolicy, policy_document};
 use serde::Deserialize;
 
-use crate::acme::dns::message::Response;
 use crate::directory::content::decode_manifest;
 use crate::refusals;
 use crate::revocation::renewal_info::{self, RenewalInfo};
-
-/// A signature must cover the records that precede it.
-pub fn dns_response(bytes: &[u8]) {
-    if let Some(signature) = Response::parse(bytes).and_then(|response| response.signature) {
-        assert!(bytes[12..].starts_with(&signature.signed[12..]));
-    }
-}
 
 /// Encoding a valid policy and decoding it again must return the same policy.
 pub fn manifests(bytes: &[u8]) {

@@ -1,8 +1,8 @@
 //! DNS-01 (RFC 8555, section 8.4) with the providers in the file `acme-dns` (`docs/adr/0053-names-beyond-ingress-hosts.md`).
 
 mod hook;
-pub(crate) mod message;
 mod propagation;
+mod record;
 mod resolver;
 mod rfc2136;
 mod server;
@@ -15,6 +15,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use hickory_proto::rr::Name;
 use portcullis_base::names::HostName;
 use portcullis_base::names::domains::is_within;
 use portcullis_base::text;
@@ -22,7 +23,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 use hook::Hook;
-use message::{Change, Name};
+use record::{Change, absolute, shown};
 use resolver::Resolver;
 use rfc2136::Rfc2136;
 use server::Server;
@@ -149,14 +150,14 @@ impl DnsProvider {
         value: &str,
     ) -> anyhow::Result<Name> {
         let name =
-            Name::new(&format!("_acme-challenge.{domain}")).context("the name is too long for DNS-01")?;
+            absolute(&format!("_acme-challenge.{domain}")).context("the name is too long for DNS-01")?;
         let name = resolver.canonical(name).await?;
         let changed = match (&self.rfc2136, &self.hook) {
             (Some(server), _) => server.change(change, &resolver.zone(&name).await?, &name, value).await,
             (None, Some(hook)) => hook.change(change, &name, value).await,
             (None, None) => bail!("set either rfc2136 or hook"),
         };
-        changed.with_context(|| format!("cannot change the TXT record of {name}"))?;
+        changed.with_context(|| format!("cannot change the TXT record of {}", shown(&name)))?;
         Ok(name)
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
+use hickory_proto::rr::Name;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use portcullis_base::names::responder::ResponderUrl;
@@ -12,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::message::{Change, Name};
+use super::record::Change;
 use crate::acme::endpoint::Endpoint;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,7 +31,7 @@ impl Hook {
         let (endpoint, headers) = self.client()?;
         let action = if change == Change::Add { "present" } else { "cleanup" };
         let path = format!("{}/{action}", endpoint.url.path.trim_end_matches('/'));
-        let body = json!({ "fqdn": format!("{name}."), "value": value }).to_string();
+        let body = json!({ "fqdn": name.to_ascii(), "value": value }).to_string();
         let status = endpoint.status(Method::POST, &path, headers, body.into()).await?;
         ensure!(status.is_success(), "{}: HTTP status {status} for {action}", endpoint.url.origin());
         Ok(())

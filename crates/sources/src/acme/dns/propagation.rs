@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
 use futures_util::future::join_all;
+use hickory_proto::rr::{Name, RData, RecordType};
 use tokio::time::{Instant, sleep};
 
-use super::message::{Data, Name, Type};
+use super::record::{answers_for, shown};
 use super::server::Server;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -27,6 +28,7 @@ pub async fn wait(servers: &[Server], name: &Name, value: &str, patience: Durati
         }))
         .await;
         let lagging = servers.iter().zip(&known).find(|(_, known)| matches!(known, Ok(false)));
+        let name = shown(name);
         let problem = match (lagging, known.iter().find(|known| known.is_ok()).or(known.first())) {
             (Some((server, _)), _) => anyhow!(
                 "DNS server {server} does not have the TXT record of {name} after {} s: check the zone transfer, or \
@@ -46,7 +48,8 @@ pub async fn wait(servers: &[Server], name: &Name, value: &str, patience: Durati
 }
 
 async fn has_value(server: &Server, name: &Name, value: &str) -> anyhow::Result<bool> {
-    let response = server.query(name, Type::TXT).await?;
-    ensure!(response.is_authoritative, "DNS server {server} is not authoritative");
-    Ok(response.answers_for(name).any(|data| matches!(data, Data::Text(text) if text == value.as_bytes())))
+    let response = server.query(name, RecordType::TXT).await?;
+    ensure!(response.authoritative, "DNS server {server} is not authoritative");
+    Ok(answers_for(&response, name)
+        .any(|data| matches!(data, RData::TXT(text) if text.txt_data.concat() == value.as_bytes())))
 }

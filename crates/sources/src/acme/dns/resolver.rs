@@ -4,9 +4,10 @@ use std::iter::successors;
 use std::net::IpAddr;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use portcullis_base::names::domains::is_within;
+use hickory_proto::op::Message;
+use hickory_proto::rr::{Name, RData, RecordType};
 
-use super::message::{Data, Name, Response, Type};
+use super::record::{answers_for, shown};
 use super::server::Server;
 
 const SYSTEM_CONFIGURATION: &str = "/etc/resolv.conf";
@@ -35,62 +36,67 @@ impl Resolver {
                 None => return Ok(name),
             }
         }
-        bail!("more than {MAX_ALIASES} CNAME records lead to {name}: check for a loop")
+        bail!("more than {MAX_ALIASES} CNAME records lead to {}: check for a loop", shown(&name))
     }
 
     /// A CNAME that a sibling has too comes from a wildcard record. That usually points to a load balancer, and
     /// ceases to apply when the TXT record exists.
     async fn delegation(&self, name: &Name) -> anyhow::Result<Option<Name>> {
         let Some(target) = self.alias(name).await? else { return Ok(None) };
-        let sibling = name.parent().and_then(|parent| Name::new(&format!("_wildcard.{parent}")));
-        let Some(sibling) = sibling else { return Ok(Some(target)) };
+        let sibling = name.base_name().prepend_label(&b"_wildcard"[..]);
+        let Ok(sibling) = sibling else { return Ok(Some(target)) };
         Ok((self.alias(&sibling).await?.as_ref() != Some(&target)).then_some(target))
     }
 
     async fn alias(&self, name: &Name) -> anyhow::Result<Option<Name>> {
-        let response = self.query(name, Type::CNAME).await?;
-        let mut answers = response.answers_for(name);
-        Ok(answers.find_map(|data| if let Data::Alias(target) = data { Some(target.clone()) } else { None }))
+        let response = self.query(name, RecordType::CNAME).await?;
+        let mut answers = answers_for(&response, name);
+        Ok(answers.find_map(
+            |data| if let RData::CNAME(target) = data { Some(target.to_lowercase()) } else { None },
+        ))
     }
 
     /// The zone that contains `name`.
     pub async fn zone(&self, name: &Name) -> anyhow::Result<Name> {
-        for name in successors(Some(name.clone()), Name::parent) {
+        for name in successors(Some(name.clone()), |name| Some(name.base_name()).filter(|it| !it.is_root())) {
             // The SOA record of an alias is that of its target.
             if self.alias(&name).await?.is_some() {
                 continue;
             }
-            let response = self.query(&name, Type::SOA).await?;
-            let mut records = response.answers.into_iter().chain(response.authority);
-            let zone =
-                records.find(|it| it.data == Data::StartOfZone && is_within(name.as_str(), it.name.as_str()));
+            let response = self.query(&name, RecordType::SOA).await?;
+            let mut records = response.answers.into_iter().chain(response.authorities);
+            let zone = records.find(|it| {
+                it.record_type() == RecordType::SOA && !it.name.is_root() && it.name.zone_of(&name)
+            });
             if let Some(zone) = zone {
-                return Ok(zone.name);
+                return Ok(zone.name.to_lowercase());
             }
         }
-        bail!("no zone contains {name}: check resolvers")
+        bail!("no zone contains {}: check resolvers", shown(name))
     }
 
     /// Each address of each server in the NS records of `zone`.
     pub async fn authoritative(&self, zone: &Name) -> anyhow::Result<Vec<Server>> {
         let mut servers = Vec::new();
-        for data in self.query(zone, Type::NS).await?.answers_for(zone).take(MAX_SERVERS) {
-            let Data::NameServer(server) = data else { continue };
-            for kind in [Type::A, Type::AAAA] {
+        for data in answers_for(&self.query(zone, RecordType::NS).await?, zone).take(MAX_SERVERS) {
+            let RData::NS(server) = data else { continue };
+            for kind in [RecordType::A, RecordType::AAAA] {
                 // Like the CA, this tolerates a server whose name does not resolve.
                 let answers = self.query(server, kind).await.map(|response| response.answers);
-                for record in answers.unwrap_or_default().into_iter().take(MAX_SERVERS) {
-                    if let Data::Address(address) = record.data {
-                        servers.push(address.into());
-                    }
-                }
+                let addresses =
+                    answers.unwrap_or_default().into_iter().filter_map(|record| record.data.ip_addr());
+                servers.extend(addresses.take(MAX_SERVERS).map(Server::from));
             }
         }
-        ensure!(!servers.is_empty(), "no name server of zone {zone} has an address: set name-servers");
+        ensure!(
+            !servers.is_empty(),
+            "no name server of zone {} has an address: set name-servers",
+            shown(zone)
+        );
         Ok(servers)
     }
 
-    async fn query(&self, name: &Name, kind: Type) -> anyhow::Result<Response> {
+    async fn query(&self, name: &Name, kind: RecordType) -> anyhow::Result<Message> {
         let mut outcome = Err(anyhow!("{SYSTEM_CONFIGURATION} has no nameserver: set resolvers"));
         for server in &self.0 {
             outcome = server.query(name, kind).await;
@@ -98,7 +104,7 @@ impl Resolver {
                 break;
             }
         }
-        outcome.with_context(|| format!("cannot look up {name}"))
+        outcome.with_context(|| format!("cannot look up {}", shown(name)))
     }
 }
 

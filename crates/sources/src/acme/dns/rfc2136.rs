@@ -4,14 +4,20 @@ use std::path::PathBuf;
 
 use anyhow::{Context, anyhow, bail};
 use data_encoding::BASE64;
-use portcullis_base::clock::now;
+use hickory_proto::op::{Message, OpCode, Query, ResponseCode, UpdateMessage};
+use hickory_proto::rr::rdata::TXT;
+use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType, TSigner};
+use portcullis_base::clock;
 use portcullis_base::text;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use super::message::{self, Change, Code, Name};
-use super::server::Server;
-use super::tsig::{Algorithm, Key, SignatureError};
+use super::record::{Change, absolute, shown};
+use super::server::{Server, code_of};
+use super::tsig::{self, Algorithm, SignatureError};
+
+/// In seconds. Resolvers of the CA may keep the values of an earlier order this long.
+const TTL: u32 = 10;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -26,27 +32,43 @@ pub struct Rfc2136 {
 impl Rfc2136 {
     pub async fn change(&self, change: Change, zone: &Name, name: &Name, value: &str) -> anyhow::Result<()> {
         let (key, server) = (self.key()?, &self.server);
-        let mut request = message::update(zone, change, name, value);
-        let mac = key.sign(&mut request, now());
-        let response = server.exchange(&request).await?;
-        match (key.verify(&response, &mac), response.code) {
-            (Ok(()) | Err(SignatureError::Unsigned), code) if code != Code::NOERROR => bail!(
-                "DNS server {server} rejected the update ({code}): allow key {} to change TXT records in zone {zone}",
-                self.key_name
+        let mut request = update(zone, change, name, value)?;
+        request.finalize(&key, clock::seconds())?;
+        let mac = request.signature.as_ref().map_or(&[][..], |signature| &signature.data.mac);
+        let (response, received) = server.exchange(&request).await?;
+        match (tsig::verify(&key, &response, &received, mac), response.response_code) {
+            (Ok(()) | Err(SignatureError::Unsigned), code) if code != ResponseCode::NoError => bail!(
+                "DNS server {server} rejected the update ({}): allow key {} to change TXT records in zone {}",
+                code_of(&response),
+                self.key_name,
+                shown(zone)
             ),
             (verified, _) => verified.with_context(|| format!("DNS server {server}")),
         }
     }
 
     /// Read for each update, so that it can be rotated without a restart.
-    fn key(&self) -> anyhow::Result<Key> {
-        let name = Name::new(&self.key_name).context("key-name: expected a DNS name")?;
+    fn key(&self) -> anyhow::Result<TSigner> {
+        let name = absolute(&self.key_name).context("key-name: expected a DNS name")?;
         let file = self.key_file.display();
         // Without the path, which may be the secret itself.
         let text = text::read_to_string(&self.key_file).context("cannot read key-file")?;
         let secret = BASE64.decode(Zeroizing::new(text).trim().as_bytes()).ok().filter(|it| !it.is_empty());
         let secret =
             secret.ok_or_else(|| anyhow!("key-file: {file} must contain only the secret, in base64"))?;
-        Ok(Key::new(name, self.algorithm, &Zeroizing::new(secret)))
+        Ok(TSigner::new(secret, self.algorithm.into(), name, tsig::FUDGE)?)
     }
+}
+
+/// Leaves the other values of `name` as they are.
+fn update(zone: &Name, change: Change, name: &Name, value: &str) -> anyhow::Result<Message> {
+    let (class, ttl) = if change == Change::Add { (DNSClass::IN, TTL) } else { (DNSClass::NONE, 0) };
+    let text = TXT::try_new(value.as_bytes().chunks(255))?;
+    let mut record = Record::from_rdata(name.clone(), ttl, RData::TXT(text));
+    record.dns_class = class;
+    let mut message = Message::query();
+    message.metadata.op_code = OpCode::Update;
+    message.add_zone(Query::query(zone.clone(), RecordType::SOA));
+    message.add_update(record);
+    Ok(message)
 }

@@ -5,14 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
+use hickory_proto::op::{Message, MessageType, Query, ResponseCode};
+use hickory_proto::rr::{Name, RecordType};
 use portcullis_base::names::HostName;
 use portcullis_base::outgoing;
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
 use tokio::time::timeout;
 
-use super::message::{self, Code, Name, Response, Type, write_sized};
+use super::record::shown;
 
 const PORT: u16 = 53;
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,30 +27,38 @@ pub struct Server {
 }
 
 impl Server {
-    pub async fn query(&self, name: &Name, kind: Type) -> anyhow::Result<Response> {
-        let response = self.exchange(&message::query(name, kind)).await?;
-        let code = response.code;
-        ensure!(matches!(code, Code::NOERROR | Code::NXDOMAIN), "DNS server {self}: {code} for {name}");
+    pub async fn query(&self, name: &Name, kind: RecordType) -> anyhow::Result<Message> {
+        let mut request = Message::query();
+        request.metadata.recursion_desired = true;
+        request.add_query(Query::query(name.clone(), kind));
+        let (response, _) = self.exchange(&request).await?;
+        let is_answer = matches!(response.response_code, ResponseCode::NoError | ResponseCode::NXDomain);
+        ensure!(is_answer, "DNS server {self}: {} for {}", code_of(&response), shown(name));
         Ok(response)
     }
 
-    pub async fn exchange(&self, request: &[u8]) -> anyhow::Result<Response> {
+    /// Returns the response with its bytes.
+    pub async fn exchange(&self, request: &Message) -> anyhow::Result<(Message, Vec<u8>)> {
         let response = timeout(TIMEOUT, self.send(request)).await;
         let response =
             response.unwrap_or_else(|_| Err(anyhow!("no response within {} s", TIMEOUT.as_secs())));
         response.with_context(|| format!("DNS server {self} (TCP)"))
     }
 
-    async fn send(&self, request: &[u8]) -> anyhow::Result<Response> {
+    async fn send(&self, request: &Message) -> anyhow::Result<(Message, Vec<u8>)> {
         let mut stream = outgoing::connect_directly((self.host.trim_matches(['[', ']']), self.port)).await?;
-        let mut framed = Vec::new();
-        write_sized(&mut framed, request);
-        stream.write_all(&framed).await?;
-        let mut response = vec![0; stream.read_u16().await?.into()];
-        stream.read_exact(&mut response).await?;
-        let has_same_id = response.get(..2) == request.get(..2);
-        Response::parse(&response).filter(|_| has_same_id).context("malformed response")
+        let sent = request.to_vec()?;
+        stream.write_all(&[&u16::try_from(sent.len())?.to_be_bytes(), &*sent].concat()).await?;
+        let mut received = vec![0; stream.read_u16().await?.into()];
+        stream.read_exact(&mut received).await?;
+        let answers = |it: &Message| it.id == request.id && it.message_type == MessageType::Response;
+        Ok((Message::from_vec(&received).ok().filter(answers).context("malformed response")?, received))
     }
+}
+
+/// As the tools of DNS print it, such as `SERVFAIL`.
+pub fn code_of(response: &Message) -> String {
+    format!("{:?}", response.response_code).to_ascii_uppercase()
 }
 
 impl From<SocketAddr> for Server {

@@ -1,23 +1,19 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
+use hickory_proto::op::Message;
+use hickory_proto::rr::rdata::{CNAME, NS, SOA, TXT};
+use hickory_proto::rr::{RData, Record};
 use portcullis_base::causes::with_causes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use super::message::{Response, Type, write_record, write_sized};
 use super::*;
 
-type Records = Vec<(&'static str, Type, Vec<u8>)>;
+type Records = Vec<(&'static str, RData)>;
 
 fn name(text: &str) -> Name {
-    Name::new(text).unwrap()
-}
-
-fn wire(text: &str) -> Vec<u8> {
-    let mut out = Vec::new();
-    name(text).write(&mut out);
-    out
+    absolute(text).unwrap()
 }
 
 /// A server on loopback that calls `records` for each query, and answers with those that match it exactly.
@@ -28,18 +24,18 @@ async fn serve(mut records: impl FnMut() -> Records + Send + 'static) -> Server 
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut message = vec![0; stream.read_u16().await.unwrap().into()];
             stream.read_exact(&mut message).await.unwrap();
-            let question = message[12..].to_vec();
-            message[2] |= 0x84;
-            for (owner, kind, data) in records() {
-                if question == message::query(&name(owner), kind)[12..] {
-                    message[7] += 1;
-                    write_record(&mut message, &name(owner), kind, 1, 0, &data);
+            let mut message = Message::from_vec(&message).unwrap().into_response();
+            message.metadata.authoritative = true;
+            for (owner, data) in records() {
+                if (message.queries[0].name(), message.queries[0].query_type())
+                    == (&name(owner), data.record_type())
+                {
+                    message.add_answer(Record::from_rdata(name(owner), 0, data));
                 }
             }
-            assert!(Response::parse(&message).is_some());
-            let mut framed = Vec::new();
-            write_sized(&mut framed, &message);
-            stream.write_all(&framed).await.unwrap();
+            let message = message.to_vec().unwrap();
+            stream.write_u16(message.len() as u16).await.unwrap();
+            stream.write_all(&message).await.unwrap();
         }
     });
     server
@@ -59,7 +55,7 @@ async fn resolver(records: Records) -> Resolver {
 
 #[tokio::test]
 async fn delegations_are_followed_but_not_wildcards_or_loops() {
-    let alias = |owner, target| (owner, Type::CNAME, wire(target));
+    let alias = |owner, target| (owner, RData::CNAME(CNAME(name(target))));
     let resolver = resolver(vec![
         alias("_acme-challenge.a.example", "b.example"),
         alias("b.example", "c.acme.example"),
@@ -68,7 +64,7 @@ async fn delegations_are_followed_but_not_wildcards_or_loops() {
         alias("loop.example", "loop.example"),
     ])
     .await;
-    let canonical = async |start: &str| resolver.canonical(name(start)).await.map(|name| name.to_string());
+    let canonical = async |start: &str| resolver.canonical(name(start)).await.map(|name| shown(&name));
     assert_eq!(canonical("_acme-challenge.a.example").await.unwrap(), "c.acme.example");
     assert_eq!(canonical("_acme-challenge.wild.example").await.unwrap(), "_acme-challenge.wild.example");
     assert!(canonical("loop.example").await.unwrap_err().to_string().contains("check for a loop"));
@@ -77,13 +73,14 @@ async fn delegations_are_followed_but_not_wildcards_or_loops() {
 #[tokio::test]
 async fn the_servers_of_the_closest_zone_are_found() {
     let [v4, v6]: [IpAddr; 2] = ["127.0.0.1", "::1"].map(|address| address.parse().unwrap());
+    let start = RData::SOA(SOA::new(name("one.example"), name("admin.example"), 1, 1, 1, 1, 1));
     let resolver = resolver(vec![
-        ("example", Type::SOA, Vec::new()),
-        ("a.example", Type::SOA, Vec::new()),
-        ("a.example", Type::NS, wire("one.example")),
-        ("a.example", Type::NS, wire("two.example")),
-        ("one.example", Type::A, vec![127, 0, 0, 1]),
-        ("two.example", Type::AAAA, 1u128.to_be_bytes().into()),
+        ("example", start.clone()),
+        ("a.example", start),
+        ("a.example", RData::NS(NS(name("one.example")))),
+        ("a.example", RData::NS(NS(name("two.example")))),
+        ("one.example", v4.into()),
+        ("two.example", v6.into()),
     ])
     .await;
     let zone = resolver.zone(&name("_acme-challenge.www.a.example")).await.unwrap();
@@ -92,7 +89,7 @@ async fn the_servers_of_the_closest_zone_are_found() {
 
 #[tokio::test]
 async fn the_wait_ends_when_all_servers_that_answer_have_the_value() {
-    let text = |value: &[u8]| ("a.example", Type::TXT, [&[value.len() as u8], value].concat());
+    let text = |value: &[u8]| ("a.example", RData::TXT(TXT::try_new(value.chunks(2)).unwrap()));
     let queries = Arc::new(Mutex::new(0));
     let counted = queries.clone();
     let lagging = serve(move || {
