@@ -120,8 +120,9 @@ fn ctrl_c_does_not_wait_for_a_websocket() {
 #[test]
 fn localhost_means_each_address_family() {
     for address in loopback_addresses() {
-        let server = TcpListener::bind((*address, 0)).unwrap();
-        let port = server.local_addr().unwrap().port();
+        // An ephemeral port could belong to another server in the other family.
+        let [port] = ports::free();
+        let server = TcpListener::bind((*address, port)).unwrap();
         std::thread::spawn(move || {
             for mut stream in server.incoming().flatten() {
                 // Health checks send nothing.
