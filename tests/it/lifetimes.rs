@@ -1,6 +1,5 @@
 //! Connections end after their number of requests or their time, and requests follow names and endpoints that move.
 
-use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,12 +36,12 @@ fn a_client_connection_ends_in_order_with_its_last_request() {
         assert_eq!(frame.status(), Some(200));
     }
     client.get(5, A, "/");
-    let ends =
-        [(); 2].map(|()| client.find(|frame| frame.status().is_some() || frame.kind == GOAWAY).unwrap());
-    assert_eq!(
-        ends.map(|frame| frame.status()).into_iter().collect::<BTreeSet<_>>(),
-        [None, Some(200)].into()
-    );
+    let (mut status, mut is_ending) = (None, false);
+    while status.is_none() || !is_ending {
+        let frame = client.read().unwrap();
+        (status, is_ending) = (status.or(frame.status()), is_ending || frame.kind == GOAWAY);
+    }
+    assert_eq!(status, Some(200));
 }
 
 #[test]
