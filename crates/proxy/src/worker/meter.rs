@@ -29,6 +29,8 @@ const CROWD: u64 = 16;
 /// Under pressure, half of the growth of the last one to two periods is added, up to this fraction of the limit.
 const TREND_PERIOD: Duration = Duration::from_millis(250);
 const MAX_TREND: u64 = 3;
+/// Growth beyond this fraction of the limit is also added four times: refusing the next requests does not stop such a burst.
+const BURST: u64 = 9;
 /// Pressure has ended if it stays away for this long.
 const CALM: Duration = Duration::from_secs(10);
 
@@ -130,8 +132,16 @@ impl Meter {
         if since.elapsed() >= TREND_PERIOD {
             self.trend = ([recent, used], Instant::now());
         }
-        let growth = (used.saturating_sub(earlier) / 2).min(limit / MAX_TREND);
-        if Pressure::of(used, limit) == Pressure::None { used } else { used + growth }
+        let growth = used.saturating_sub(earlier);
+        let expected = used + (growth / 2 + 4 * growth.saturating_sub(limit / BURST)).min(limit / MAX_TREND);
+        match Pressure::of(used, limit) {
+            Pressure::None => used,
+            // An expectation alone closes no connection that makes progress.
+            low if low < Pressure::SmallBuffers => {
+                expected.min(Pressure::ClosingConnections.starts_at(limit))
+            }
+            _ => expected,
+        }
     }
 
     fn should_release(&mut self, pressure: Pressure) -> bool {

@@ -98,7 +98,7 @@ impl Shedder<'_> {
         self.surveyed = (Instant::now(), started.elapsed());
     }
 
-    /// Frees this worker's part of what lies above the goal.
+    /// Frees this worker's part of what lies above the step before.
     fn close_largest(&mut self, reading: &Reading, kept: usize) {
         let now = Instant::now();
         self.closing.retain_mut(|closing| {
@@ -106,14 +106,12 @@ impl Shedder<'_> {
         });
         let own = (self.held - kept) as u64;
         let of_others = reading.of_connections.saturating_sub(self.worker.stats().overload.held.get());
-        let part = own as f64 / (own + of_others) as f64;
-        let wanted =
-            |next: &Footprint| (reading.used.saturating_sub(reading.goal(next)) as f64 * part) as usize;
+        let excess = reading.used.saturating_sub(Pressure::FewRequests.starts_at(reading.limit));
+        let wanted = (excess as f64 * own as f64 / (own + of_others) as f64) as usize;
         let mut freed: usize = self.closing.iter().map(|closing| closing.bytes).sum();
         let budgets = &self.worker.state.budgets;
-        while let Some((Footprint { bytes, .. }, connection)) = self
-            .candidates
-            .pop_if(|(next, _)| freed < wanted(next) && reading.allows_closing(next, self.held))
+        while let Some((Footprint { bytes, .. }, connection)) =
+            self.candidates.pop_if(|(next, _)| freed < wanted && reading.allows_closing(next, self.held))
         {
             self.held -= bytes;
             let Some(open) = connection.upgrade().filter(|open| budgets.connections.shed(open)) else {

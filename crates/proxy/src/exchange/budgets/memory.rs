@@ -98,12 +98,6 @@ impl Reading {
             && held > if highest.is_small() { self.share() / 4 } else { self.kept() }
     }
 
-    /// The memory that closing connections like `highest` shall leave in use.
-    pub fn goal(&self, highest: &Footprint) -> u64 {
-        if highest.is_stalled { Pressure::FewRequests } else { Pressure::ClosingConnections }
-            .starts_at(self.limit)
-    }
-
     pub fn is_critical(&self) -> bool {
         self.used >= self.limit / 100 * CRITICAL
     }
