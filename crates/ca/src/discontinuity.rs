@@ -7,13 +7,13 @@ use super::certificate::{Certificate, Fingerprint};
 pub enum Discontinuity {
     #[error(
         "there is no signing certificate for the published root {root}: restore the Secret or the files of the CA. {}",
-        anew(root)
+        how_to_start_over(root)
     )]
     NoSigner { root: PublishedRoot },
     #[error(
         "the signing certificate {signer} does not lead to the published root {root}, so running workloads would reject its \
          certificates: restore the previous CA, and give it the new root first (in its root-cert.pem, or with `ca trust`). {}",
-        anew(root)
+        how_to_start_over(root)
     )]
     Unrelated { signer: String, root: PublishedRoot },
     #[error("a published list revokes the signing certificate {signer} or its chain ({error}): replace it")]
@@ -47,9 +47,9 @@ impl std::fmt::Display for PublishedRoot {
     }
 }
 
-fn anew(root: &PublishedRoot) -> String {
+fn how_to_start_over(root: &PublishedRoot) -> String {
     format!(
-        "To start anew, after which no running workload is trusted, run `portcullis ca init --replace-root {}` or set that \
+        "To start over, after which no running workload is trusted, run `portcullis ca init --replace-root {}` or set that \
          fingerprint as ca.replaceRoot in the chart",
         root.fingerprint
     )

@@ -521,7 +521,7 @@ settings! {
     /// certificate.
     ca_dir: Option<PathBuf> = None,
         Restart("the CA is started with the process"), None, "/etc/cacerts";
-    /// SHA-256 fingerprint of a published root that the CA gives up, to [start anew](ca-trust.md#starting-anew).
+    /// SHA-256 fingerprint of a published root that the CA gives up, to [start over](ca-trust.md#starting-over).
     ca_replace_root: Option<String> = None,
         Restart("the CA is started with the process"), None, "5f1d4c0a9b7e36d28c4f90ab13e7d6524b8a0c9fe2d7153a6c48b0f9e1d3a725";
     /// Issues a Secret with a certificate for every ServiceAccount.

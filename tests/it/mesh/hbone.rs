@@ -71,7 +71,7 @@ async fn a_tunnel_outlives_its_certificate_until_that_is_revoked() {
             eventually_async("the expiry", async || now() > end + 1).await;
             tunnel.echo("still open").await.unwrap();
             let refused = node.open(&backend.address.to_string()).await.err().unwrap();
-            assert!(refused.is_go_away(), "the node is told to connect again: {refused}");
+            assert!(refused.is_go_away(), "the node must connect again: {refused}");
             mesh.gateway.write("roots.yaml", &bundle(&root.pem(), &root.revocation_list(&[9])));
         }
         assert!(tunnel.rest().await.is_err(), "it is cut");

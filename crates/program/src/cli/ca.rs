@@ -116,7 +116,7 @@ struct Common {
     /// PEM file with additional root certificates that workloads should trust.
     #[arg(long, global = true, value_name = "FILE")]
     root_cert: Option<PathBuf>,
-    /// SHA-256 fingerprint of a published root that `init` and `serve` give up to start anew. Running workloads then
+    /// SHA-256 fingerprint of a published root that `init` and `serve` give up to start over. Running workloads then
     /// trust no new certificate.
     #[arg(long, global = true, value_name = "FINGERPRINT", env = "PORTCULLIS_CA_REPLACE_ROOT")]
     replace_root: Option<Fingerprint>,

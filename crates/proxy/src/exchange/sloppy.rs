@@ -1,4 +1,4 @@
-//! What `tolerant-http` accepts in the head of an HTTP/1 message. The gateway writes each head anew, so a line that it
+//! What `tolerant-http` accepts in the head of an HTTP/1 message. The gateway encodes each head itself, so a line that it
 //! drops reaches no other parser.
 
 use bytes::Bytes;
