@@ -29,3 +29,23 @@ async fn keys_with_underscores_and_all_trailers_pass() {
         assert_eq!(receive_body(response.body_mut()).await.unwrap().1.len(), trailers, "{kind}");
     }
 }
+
+#[tokio::test]
+async fn a_call_may_pause_for_the_read_timeout() {
+    let (backend, _) = http2_backends::backend(&Builder::new(), |mut request, mut respond| async move {
+        if receive_body(request.body_mut()).await.is_ok() {
+            http2_backends::answer(&mut respond, "ok");
+        }
+    });
+    let gateway =
+        Gateway::in_front_of(backend, &[("backend-protocol", "GRPC")], &["client-body-timeout: 500ms"]);
+    let mut client = gateway.http2("a.example").await;
+    let request = |kind| Request::post("https://a.example/").header("content-type", kind).body(()).unwrap();
+    let (call, mut messages) = client.begin(request("application/grpc"), false).await.unwrap();
+    for _ in 0..2 {
+        let (upload, _open) = client.begin(request("text/plain"), false).await.unwrap();
+        assert_eq!(upload.await.unwrap().status(), 408);
+    }
+    messages.send_data("late".into(), true).unwrap();
+    assert_eq!(receive_body(call.await.unwrap().body_mut()).await.unwrap().0, b"ok");
+}

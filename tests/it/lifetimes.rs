@@ -1,10 +1,11 @@
 //! Connections end after their number of requests or their time, and requests follow names and endpoints that move.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
 
 use h2::server::Builder;
 use portcullis::testing::backend::Backend;
@@ -151,6 +152,8 @@ fn backends_login_services_and_mirrors_follow_their_names() {
             gateway.log().contains("its last addresses stay in use")
         });
         assert!(matches!(&*client.get(A, "/").text(), "new" | "other"));
+        gateway.restart();
+        assert!(matches!(&*gateway.client().get(A, "/").text(), "new" | "other"));
     });
 }
 
@@ -181,5 +184,45 @@ fn a_request_leaves_a_removed_endpoint_only_if_its_host_is_gone() {
         gateway.write("services.yaml", &services(4, 4));
         assert_eq!(get.response().text(), "new");
         assert_eq!(new.load(Ordering::Relaxed), 1);
+    });
+}
+
+#[test]
+#[ignore = "requires root and iproute2, and waits a minute for a PING: cargo xtask test it"]
+fn an_unanswered_ping_ends_a_call_only_if_the_host_is_gone() {
+    let network = Network::new(&["gateway", "lost", "busy"]);
+    // Sends its SETTINGS, and then only reads.
+    let frozen = |address: &str| {
+        let received = Arc::<AtomicUsize>::default();
+        let counted = received.clone();
+        TcpBackend::serve(TcpListener::bind(address).unwrap(), move |mut connection| {
+            connection.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).unwrap();
+            let mut data = [0; 4096];
+            while let Ok(length @ 1..) = connection.read(&mut data) {
+                counted.fetch_add(usize::from(data[..length].ends_with(b"call")), Ordering::Relaxed);
+            }
+        });
+        received
+    };
+    let calls =
+        [network.on("lost", || frozen("10.77.0.2:80")), network.on("busy", || frozen("10.77.0.3:80"))];
+    network.on("gateway", || {
+        let ingress = Ingress::new("a", A).path("Prefix", "/lost", "lost").path("Prefix", "/busy", "busy");
+        let ingress = ingress.annotation("backend-protocol", "GRPC").annotation("proxy-read-timeout", "3600");
+        let at = |number| [SocketAddr::from(([10, 77, 0, number], 80))];
+        let gateway = Setup::new().service("lost", &at(2)).service("busy", &at(3)).ingress(&ingress).start();
+        let [busy, lost] = ["/busy", "/lost"].map(|path| {
+            let mut client = gateway.client();
+            client.send(format!("POST {path} HTTP/1.1\r\nHost: {A}\r\nContent-Length: 4\r\n\r\ncall"));
+            client
+        });
+        eventually("the calls", || calls.iter().all(|calls| calls.load(Ordering::Relaxed) == 1));
+        network.unplug("lost");
+        let mut status = [0; 12];
+        lost.wire.tcp().set_read_timeout(Some(Duration::from_secs(300))).unwrap();
+        lost.wire.tcp().read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 502");
+        busy.wire.tcp().set_nonblocking(true).unwrap();
+        assert_eq!(busy.wire.tcp().read(&mut status).unwrap_err().kind(), ErrorKind::WouldBlock);
     });
 }

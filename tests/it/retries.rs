@@ -12,6 +12,7 @@ use http::{HeaderMap, Response};
 use portcullis::testing::backend::{After, Backend, refusing_address};
 use portcullis::testing::frames::{self, Frames};
 use portcullis::testing::http2::{post, receive};
+use portcullis::testing::message::Request;
 use portcullis::testing::wire::Wire;
 use portcullis::testing::{TEST_TIMEOUT, eventually};
 
@@ -331,5 +332,36 @@ fn a_retry_goes_to_an_endpoint_that_has_not_failed() {
             assert_eq!(gateway.client().get("a.example", &format!("/{number}")).status, 200, "{balancing:?}");
         }
         assert!(closing.requests().len() + unavailable.requests().len() > 0, "{balancing:?}");
+    }
+}
+
+#[test]
+fn a_buffered_body_is_sent_again_at_any_size_and_mirrored_once() {
+    // The first attempt of each request is read only in part, the second one completely.
+    let (attempts, mirror) = (Arc::new(AtomicUsize::new(0)), Backend::echo());
+    let handler = move |request: &mut Request, wire: &mut Wire| {
+        let attempt = attempts.fetch_add(1, Ordering::Relaxed) % 3;
+        if attempt == 0 {
+            return After::Close;
+        }
+        let body = wire.take(request.field("content-length").unwrap().parse().unwrap());
+        let head = format!("HTTP/1.1 {} \r\nContent-Length: {}\r\n\r\n", [0, 503, 200][attempt], body.len());
+        wire.send([head.as_bytes(), &body].concat()).unwrap();
+        After::KeepAlive
+    };
+    let backends = [(); 3].map(|()| Backend::on_head(handler.clone()));
+    let target = format!("http://{}/", mirror.address());
+    let annotations =
+        [ON_503, ("proxy-request-buffering", "on"), ("proxy-body-size", "0"), ("mirror-target", &target)];
+    let gateway = gateway(&backends.each_ref().map(Backend::address), &annotations);
+    for length in [10, MAX_KEPT + 1, 500_000, 3 << 20] {
+        let (body, copies) = (text(length), mirror.requests().len());
+        let response = gateway.client().ask(with_body("PUT", "/", &body));
+        assert!(response.status == 200 && response.text() == body, "{length}: {}", response.status);
+        if length < 1 << 20 {
+            eventually("the copy", || {
+                mirror.requests().get(copies).is_some_and(|it| it.body == body.as_bytes())
+            });
+        }
     }
 }

@@ -55,10 +55,14 @@ fn sloppy_responses_pass_or_get_the_name_of_the_setting() {
             "/line" => "200 OK\r\nnosniff\r\nX-Debug[0]: 1\r\nContent-Length: 4",
             "/phrase" => "400 This version exists\r\nContent-Length: 4",
             "/ambiguous" => "200 OK\r\nContent-Length : 2\r\nContent-Length: 4",
+            "/twice" => "200 OK\r\nHTTP/1.0 200 OK\r\nContent-Length: 4",
             "/short" => "200 OK\r\nContent-Length: 5",
             _ => "200 OK",
         };
-        wire.send(format!("HTTP/1.0 {head}\r\n\r\npage")).unwrap();
+        let trailer =
+            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\npage\r\n0\r\nX[0]: a\r\n\r\n";
+        let whole = format!("HTTP/1.0 {head}\r\n\r\npage");
+        wire.send(if request.target == "/trailer" { trailer } else { &whole }).unwrap();
         // Without `close_notify`.
         wire.tcp().shutdown(std::net::Shutdown::Write).unwrap();
         After::Close
@@ -77,7 +81,9 @@ fn sloppy_responses_pass_or_get_the_name_of_the_setting() {
             "{line}"
         );
         assert_eq!(raw("/phrase").starts_with("HTTP/1.1 400 This version exists\r\n"), is_tolerant);
+        assert!(raw("/twice").contains(if is_tolerant { "\r\n\r\npage" } else { "tolerant-http" }));
         assert_eq!(raw("/open").ends_with("page\r\n0\r\n\r\n"), is_tolerant);
+        assert_eq!(raw("/trailer").ends_with("page\r\n0\r\n\r\n"), is_tolerant);
         eventually("the setting in the log", || {
             is_tolerant || gateway.log().contains("no close_notify (tolerant-http")
         });

@@ -35,7 +35,6 @@ mod timer;
 mod trailers;
 mod tunnel;
 pub mod upgraded;
-pub mod upload_body;
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -85,11 +84,12 @@ use self::resolver::ApiServerAddresses;
 use self::retries::{Failure, Retries};
 use self::stream::BackendStream;
 use self::timer::{Patience, Timeouts};
-use self::upload_body::UploadBody;
 use super::exchange::headers::X_ACCEL_REDIRECT;
 use super::exchange::headers::client_fields::ClientFields;
 use super::exchange::in_place::pin_in_place;
 use super::exchange::interim::Interim;
+use crate::exchange::last_addresses::LastAddresses;
+use crate::exchange::upload_body::UploadBody;
 
 /// Authorizes the client for an endpoint, and returns the transport.
 pub type Admit<'a> = dyn Fn(&Endpoint) -> Result<Transport, UpstreamError> + 'a;
@@ -171,8 +171,14 @@ impl Upstream {
 
     /// Lets retries use the endpoints of the newest snapshot.
     #[must_use]
-    pub fn following(self, find: impl Fn(&ClusterKey) -> Option<Arc<Cluster>> + 'static) -> Self {
+    pub fn following(self, find: impl Fn(&Arc<ClusterKey>) -> Option<Arc<Cluster>> + 'static) -> Self {
         Self { find_cluster: Box::new(find), ..self }
+    }
+
+    #[must_use]
+    pub fn remembering(mut self, addresses: Arc<LastAddresses>) -> Self {
+        self.connector.resolver.last = addresses;
+        self
     }
 
     /// With the addresses of an API server, the address rule applies to the names of tenants.

@@ -39,6 +39,7 @@ pub use self::listeners::{Command, WorkerListener};
 use self::shared::Worker;
 use super::exchange::budgets::memory::Reading;
 use super::exchange::journal::Journal;
+use super::exchange::last_addresses::LastAddresses;
 use super::exchange::limiter::Limiter;
 use super::exchange::password_cache::PasswordCache;
 use super::exchange::providers::Providers;
@@ -62,6 +63,7 @@ pub struct WorkerParts {
     pub limiter: Arc<Limiter>,
     /// Shared by all workers.
     pub password_cache: Arc<PasswordCache>,
+    pub last_addresses: Arc<LastAddresses>,
     /// Shared by all workers.
     pub providers: Arc<Providers>,
     pub untrusted_peers: Arc<UntrustedPeers>,
@@ -101,8 +103,9 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
         .with_max_idle(files.idle)
         .with_mesh(mesh_tls)
         .in_cluster(api_server)
+        .remembering(parts.last_addresses)
         .protecting_addresses(is_protected)
-        .following(move |key| backends.load().clusters.get(key).cloned());
+        .following(move |key| backends.load().newest_cluster(key).cloned());
     let state = WorkerState::new(shared.reader(), deadlines.clone(), journal);
     state.budgets.set_files(files);
     let worker = Rc::new(Worker {

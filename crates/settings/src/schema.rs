@@ -938,7 +938,7 @@ settings! {
         Dynamic, None, "eu-west-1a";
     /// Conditions for another attempt at a different endpoint, as in nginx: `error`, `timeout` (while connecting),
     /// `http_500`, `http_502`, `http_503`, `http_504`, `http_403`, `http_404`, `http_429`, `non_idempotent` or `off`.
-    /// A request is not repeated after more than 64 KiB of its body were read.
+    /// A request is not repeated after more than 64 KiB of its body were read, unless that is buffered.
     proxy_next_upstream: Vec<NextUpstream> = vec![NextUpstream::Error, NextUpstream::Timeout],
         Dynamic, None, "error timeout http_502 http_503";
     /// Time limit for further attempts. 0 means no limit.
@@ -949,7 +949,7 @@ settings! {
     proxy_next_upstream_tries: u32 = 3,
         Dynamic, Count("attempts"), "1";
     /// Also retries requests with methods that are not idempotent after an endpoint closed the connection without a
-    /// response, although it may have processed them. This applies to bodies of up to 64 KiB.
+    /// response, although it may have processed them. This applies to buffered bodies, and to others of up to 64 KiB.
     retry_non_idempotent: bool = false,
         Dynamic, None, "true";
     /// Maximum number of idle HTTP/1.1 connections per worker, in addition to one for each of up to 8,192 endpoints.

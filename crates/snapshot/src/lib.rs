@@ -78,7 +78,7 @@ use portcullis_tls::policy::TlsPolicy;
 
 use address_certificates::AddressCertificates;
 use challenges::Challenges;
-use clusters::ClusterMap;
+use clusters::{Cluster, ClusterKey, ClusterMap};
 use gateways::{Gateways, UdpListeners};
 use hosts::{Host, HostMap};
 use mesh_services::MeshServices;
@@ -158,6 +158,15 @@ impl Snapshot {
             workloads: Workloads::default(),
             mesh_services: MeshServices::default(),
         }
+    }
+
+    /// This snapshot's version of the backend with `key`. Equal keys are not enough: a route, a waypoint and a URL can each
+    /// have a backend of their own for one Service port, and only the versions of one backend share the allocation.
+    pub fn newest_cluster(&self, key: &Arc<ClusterKey>) -> Option<&Arc<Cluster>> {
+        let ports =
+            self.mesh_services.by_name.get(&key.service).into_iter().flat_map(|service| &service.ports);
+        let mut candidates = self.clusters.get(key).into_iter().chain(ports.map(|port| &port.cluster));
+        candidates.find(|cluster| Arc::ptr_eq(&cluster.key, key))
     }
 
     /// The TLS policy for a host on one of the ports, used by the handshake and again for each request. `None` if the

@@ -394,3 +394,16 @@ fn the_default_backend_of_the_settings_needs_no_rule() {
     assert!(world.compiled.snapshot.hosts.find_unmatched(None).is_none());
     assert!(world.compiled.snapshot.clusters.0.is_empty());
 }
+
+#[test]
+fn a_backend_of_a_waypoint_has_a_newest_version() {
+    let settings = Settings { hbone_port: Some(15008), ..Settings::default() };
+    let mut web = service("web");
+    let mut world = World::with(settings, [Object::Service(web.clone())]);
+    let key = world.compiled.snapshot.mesh_services.clusters().next().unwrap().key.clone();
+    web.ports[0].name = Some("other".into());
+    world.apply([Object::Service(web)]);
+    let snapshot = &world.compiled.snapshot;
+    assert!(snapshot.newest_cluster(&key).is_some());
+    assert!(snapshot.newest_cluster(&Arc::new((*key).clone())).is_none());
+}

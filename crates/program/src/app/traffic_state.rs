@@ -1,5 +1,6 @@
 //! State that results from traffic, which the next generation would otherwise have to collect again: failing
-//! endpoints, used rate limits, verified passwords, the gateway's own mesh identity and the keys of token issuers.
+//! endpoints, addresses of names, used rate limits, verified passwords, the gateway's own mesh identity and the keys of
+//! token issuers.
 //!
 //! The supervisor stores it and passes it to the next generation. It is sent when another generation starts and when it
 //! is ready, and every [`INTERVAL`] in case this one crashes.
@@ -11,6 +12,7 @@ use std::time::Duration;
 use portcullis_admin::monitor;
 use portcullis_base::clock;
 use portcullis_base::text::SecretText;
+use portcullis_proxy::exchange::last_addresses::SavedAddresses;
 use portcullis_proxy::exchange::limiter::{self, Limiter};
 use portcullis_proxy::exchange::password_cache::PasswordCache;
 use portcullis_proxy::exchange::providers::SavedProvider;
@@ -37,6 +39,7 @@ struct TrafficState {
     at: u64,
     /// By the ID of the endpoint.
     endpoints: Vec<(u64, endpoint_health::SavedHealth)>,
+    addresses: SavedAddresses,
     limits: Option<limiter::SavedLimits>,
     passwords: SecretText,
     identity: Option<own_identity::SavedIdentity>,
@@ -66,6 +69,7 @@ impl Control {
         let traffic_state = TrafficState {
             at: milliseconds(),
             endpoints: self.workers.shared.load().clusters.save_state(),
+            addresses: self.workers.last_addresses.save_state(),
             limits: self.workers.limiter.save_state(std::time::Instant::now()),
             passwords: self.workers.password_cache.save_state(),
             identity: self.ca.as_ref().and_then(WorkloadCa::save_state),
@@ -93,6 +97,7 @@ impl Control {
         };
         let age = Duration::from_millis(milliseconds().saturating_sub(traffic_state.at));
         self.workers.shared.load().clusters.restore_state(&traffic_state.endpoints, age);
+        self.workers.last_addresses.restore_state(traffic_state.addresses);
         self.admin.monitor.restore_state(traffic_state.monitor.unwrap_or_default());
         if let Some(known) = &traffic_state.limits {
             self.workers.limiter = Arc::new(Limiter::restore_state(known, age));

@@ -8,6 +8,7 @@ use anyhow::Context;
 use portcullis_net::drain::Closing;
 use portcullis_net::files::FileLimit;
 use portcullis_net::quic::EndpointSocket;
+use portcullis_proxy::exchange::last_addresses::LastAddresses;
 use portcullis_proxy::exchange::limiter::Limiter;
 use portcullis_proxy::exchange::password_cache::PasswordCache;
 use portcullis_proxy::exchange::providers::Providers;
@@ -37,6 +38,7 @@ pub(super) struct Workers {
     /// Restored from the previous generation before the start.
     pub limiter: Arc<Limiter>,
     pub password_cache: Arc<PasswordCache>,
+    pub last_addresses: Arc<LastAddresses>,
     pub providers: Arc<Providers>,
     pub untrusted_peers: Arc<UntrustedPeers>,
     threads: Vec<JoinHandle<()>>,
@@ -62,6 +64,7 @@ impl Workers {
             access_logs: Arc::new(AccessLogs::standard()?),
             limiter: Arc::default(),
             password_cache: Arc::default(),
+            last_addresses: Arc::default(),
             providers: Arc::default(),
             untrusted_peers: Arc::default(),
             threads: Vec::new(),
@@ -104,6 +107,7 @@ impl Workers {
                 memory: memory.clone(),
                 limiter: self.limiter.clone(),
                 password_cache: self.password_cache.clone(),
+                last_addresses: self.last_addresses.clone(),
                 providers: self.providers.clone(),
                 untrusted_peers: self.untrusted_peers.clone(),
                 spool: spool.clone(),

@@ -17,6 +17,7 @@ use super::http2::request::StreamBody;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::shares::Share;
 use crate::exchange::buffered::Buffered;
+use crate::exchange::upload_body::UploadBody;
 use crate::{http2, http3};
 use copied::{CopiedBody, Copying};
 
@@ -85,6 +86,34 @@ impl RequestBody {
                 buffered.source.iter_mut().for_each(|it| it.allow_pause(pause, is_grpc))
             }
         }
+    }
+
+    fn buffer(&mut self) -> Option<&mut Buffered<Self, RequestBodyError>> {
+        match self {
+            Self::Filtered(filtered) => filtered.body.buffer(),
+            Self::Copying(copying) => copying.body.buffer(),
+            Self::Buffered(buffered) => Some(buffered),
+            _ => None,
+        }
+    }
+}
+
+impl UploadBody for RequestBody {
+    fn keep(&mut self) -> bool {
+        self.buffer().is_some_and(Buffered::keep)
+    }
+
+    fn rewind(&mut self) {
+        match self {
+            Self::Filtered(filtered) => filtered.body.rewind(),
+            Self::Copying(copying) => copying.rewind(),
+            Self::Buffered(buffered) => buffered.rewind(),
+            _ => {}
+        }
+    }
+
+    fn release(&mut self) {
+        self.buffer().into_iter().for_each(Buffered::release);
     }
 }
 

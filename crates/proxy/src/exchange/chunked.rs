@@ -7,6 +7,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use memchr::{memchr, memchr_iter};
 
+use super::sloppy;
+
 /// Bytes of a chunk size with its extensions.
 const MAX_SIZE_LINE: usize = 4 * 1024;
 /// Total bytes of extensions per body.
@@ -22,6 +24,8 @@ pub struct ChunkDecoder {
     state: State,
     /// Allows whitespace after a chunk size, which some backends send.
     padded: bool,
+    /// Drops [sloppy] trailers.
+    is_tolerant: bool,
     extensions: usize,
     /// Bytes of the trailer section that were already searched for its end.
     searched: usize,
@@ -53,11 +57,18 @@ pub struct ChunkError(pub &'static str);
 impl ChunkDecoder {
     /// Allows no whitespace after a chunk size, because a backend could interpret it differently.
     pub fn of_request() -> Self {
-        Self { state: State::Size, padded: false, extensions: 0, searched: 0, hop_by_hop: Box::default() }
+        Self {
+            state: State::Size,
+            padded: false,
+            is_tolerant: false,
+            extensions: 0,
+            searched: 0,
+            hop_by_hop: Box::default(),
+        }
     }
 
-    pub fn of_response() -> Self {
-        Self { padded: true, ..Self::of_request() }
+    pub fn of_response(is_tolerant: bool) -> Self {
+        Self { padded: true, is_tolerant, ..Self::of_request() }
     }
 
     pub fn without(self, hop_by_hop: Box<[HeaderName]>) -> Self {
@@ -151,7 +162,7 @@ impl ChunkDecoder {
             let line = line.ok_or(ChunkError("trailer without CR"))?;
             if line.is_empty() || line.ends_with(b"\r\n") {
                 let section = input.split_to(end + 1);
-                return parse_trailers(&section).map(Some).ok_or(ChunkError("malformed trailers"));
+                return parse_trailers(&section).map_or_else(|| self.parse_sloppy(&section), Ok).map(Some);
             }
         }
         self.searched = section.len();
@@ -159,6 +170,14 @@ impl ChunkDecoder {
             return Err(ChunkError("trailers too large"));
         }
         Ok(None)
+    }
+
+    fn parse_sloppy(&self, section: &[u8]) -> Result<HeaderMap, ChunkError> {
+        match sloppy::repaired_trailers(section).and_then(|section| parse_trailers(&section)) {
+            Some(trailers) if self.is_tolerant => Ok(trailers),
+            Some(_) if self.padded => Err(ChunkError("malformed trailers (tolerant-http accepts them)")),
+            _ => Err(ChunkError("malformed trailers")),
+        }
     }
 }
 

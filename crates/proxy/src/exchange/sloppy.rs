@@ -8,6 +8,16 @@ use http::{HeaderName, StatusCode};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReasonPhrase(pub StatusCode, pub Bytes);
 
+impl ReasonPhrase {
+    /// The phrase of a valid `head`, in any encoding. `None` if it is empty or the usual one.
+    pub fn of(head: &[u8], status: StatusCode) -> Option<Self> {
+        let line = head.trim_ascii_start().split(|byte| *byte == b'\n').next()?;
+        let phrase = line.get("HTTP/1.1 200 ".len()..)?.trim_ascii();
+        let is_own = !phrase.is_empty() && Some(phrase) != status.canonical_reason().map(str::as_bytes);
+        is_own.then(|| Self(status, Bytes::copy_from_slice(phrase)))
+    }
+}
+
 /// `head` without its lines that lack a colon or a valid name, and with spaces for control characters in values.
 /// `None` if that changes nothing, or if another parser could find other fields or another framing in it.
 #[cold]
@@ -15,6 +25,19 @@ pub fn repaired(head: &[u8]) -> Option<Vec<u8>> {
     let mut lines = head.split_inclusive(|byte| *byte == b'\n');
     let first = lines.next()?;
     let mut repaired = status_line(first).unwrap_or_else(|| first.to_vec());
+    // Some CGI scripts print the status line that their server has written already.
+    repair_fields(lines.filter(|line| *line != first || !first.starts_with(b"HTTP/")), &mut repaired)?;
+    (repaired != head).then_some(repaired)
+}
+
+/// The same for a trailer section.
+#[cold]
+pub fn repaired_trailers(section: &[u8]) -> Option<Vec<u8>> {
+    let mut repaired = Vec::new();
+    repair_fields(section.split_inclusive(|byte| *byte == b'\n'), &mut repaired).map(|()| repaired)
+}
+
+fn repair_fields<'a>(lines: impl Iterator<Item = &'a [u8]>, repaired: &mut Vec<u8>) -> Option<()> {
     for line in lines {
         let text = line.strip_suffix(b"\r\n").or_else(|| line.strip_suffix(b"\n"))?;
         let colon = text.iter().position(|byte| *byte == b':');
@@ -33,7 +56,7 @@ pub fn repaired(head: &[u8]) -> Option<Vec<u8>> {
             repaired.extend_from_slice(b"\r\n");
         }
     }
-    (repaired != head).then_some(repaired)
+    Some(())
 }
 
 /// Rewrites one with further spaces, a subcode of IIS, or control characters in its phrase.
@@ -69,7 +92,7 @@ mod tests {
 
     #[test]
     fn repairs_lines_with_one_meaning() {
-        for line in ["nosniff", "X-Debug[0]: 1", ": 1", "größe: 1"] {
+        for line in ["nosniff", "X-Debug[0]: 1", ": 1", "größe: 1", "HTTP/1.1 200 OK"] {
             assert_eq!(repair(line).as_deref(), Some(""), "{line}");
         }
         assert_eq!(repair("a: 1\u{1}2\u{7f}").as_deref(), Some("a: 1 2 \r\n"));
@@ -86,11 +109,18 @@ mod tests {
     }
 
     #[test]
+    fn phrases_have_any_encoding() {
+        let of = |head: &[u8]| ReasonPhrase::of(head, StatusCode::OK).map(|it| it.1);
+        assert_eq!(of(b"HTTP/1.1 200 Tr\xe8s bien\r\na: 1\r\n\r\n").unwrap(), b"Tr\xe8s bien"[..]);
+        assert_eq!([of(b"HTTP/1.1 200 OK\r\n\r\n"), of(b"HTTP/1.1 200\na: 1\n\n")], [None, None]);
+    }
+
+    #[test]
     fn leaves_lines_that_could_change_the_framing() {
         let framing =
             ["Content-Length", "Content-Length=5", "Content-Length: 5\u{b}", "[Transfer-Encoding]: chunked"];
         let fields = [" folded", "\tb: 2", "a : 1", "a b: 1", "a: 1\rb: 2", "a: \0", "a\rb", "Host: a\u{1}"];
-        for line in framing.into_iter().chain(fields) {
+        for line in framing.into_iter().chain(fields).chain(["HTTP/1.1 404 Not Found"]) {
             assert_eq!(repair(&format!("odd\r\n{line}")), None, "{line:?}");
         }
     }

@@ -14,7 +14,7 @@ use super::error::{FailureReason, UpstreamError, connect_timeout};
 use super::{Admit, Transport, Upstream};
 
 /// Finds a backend in the newest snapshot.
-pub type FindCluster = dyn Fn(&ClusterKey) -> Option<Arc<Cluster>>;
+pub type FindCluster = dyn Fn(&Arc<ClusterKey>) -> Option<Arc<Cluster>>;
 
 impl Upstream {
     /// The backend for a URL of `owner`.
@@ -47,8 +47,7 @@ impl Upstream {
 
     /// The newest form of `configured`, if `endpoint` has left it.
     pub(super) fn without(&self, configured: &Cluster, endpoint: &Endpoint) -> Option<Arc<Cluster>> {
-        // The key of a URL can equal that of a Service. Only the versions of one backend share it.
-        let newest = (self.find_cluster)(&configured.key).filter(|it| Arc::ptr_eq(&it.key, &configured.key));
+        let newest = (self.find_cluster)(&configured.key);
         let newest = match newest.as_deref().unwrap_or(configured) {
             named if named.name().is_some() => self.connector.resolver.current(named),
             _ => newest,

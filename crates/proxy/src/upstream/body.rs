@@ -20,8 +20,8 @@ use super::http2::body::Http2ResponseBody;
 use super::substitution::Substitution;
 use super::throttle::Throttle;
 use super::upgraded::Upgraded;
-use super::upload_body::UploadBody;
 use crate::exchange::buffered::{Buffered, OpenFile};
+use crate::exchange::upload_body::UploadBody;
 
 /// Bytes of a discarded body that are read.
 const MAX_DRAINED: usize = 64 << 10;

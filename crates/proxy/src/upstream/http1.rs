@@ -35,10 +35,10 @@ use super::pool::Stack;
 use super::replay::AttemptBody;
 use super::timer::{ExchangeTimer, Patience};
 use super::upgraded::Upgraded;
-use super::upload_body::UploadBody;
 use crate::exchange::chunked::ChunkDecoder;
 use crate::exchange::field_case::respell;
 use crate::exchange::headers::{upgrade, websocket};
+use crate::exchange::upload_body::UploadBody;
 
 /// Sends a request and waits for the response head. After the response body, the connection returns to `stack`.
 /// Dropping the future or the body closes it.
@@ -120,7 +120,7 @@ fn respond<B: UploadBody>(
             }
         },
         ResponseFraming::Chunked(hop_by_hop) => {
-            let decoder = BodyDecoder::Chunked(ChunkDecoder::of_response().without(hop_by_hop));
+            let decoder = BodyDecoder::Chunked(ChunkDecoder::of_response(is_tolerant).without(hop_by_hop));
             ResponseBody::Http1(Http1ResponseBody::new(exchange, decoder, keep_alive))
         }
         ResponseFraming::Close => {

@@ -1,6 +1,7 @@
-//! Keeps the start of a request body until the response head, so that another attempt can send it again.
+//! Keeps a request body until the response head, so that another attempt can send it again.
 
 use std::cell::RefCell;
+use std::mem;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -10,16 +11,16 @@ use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 
 use super::pieces::Pieces;
-use super::upload_body::UploadBody;
 use crate::exchange::body_error::RequestBodyError;
+use crate::exchange::upload_body::UploadBody;
 
-/// A request is not sent again after more bytes of its body were read.
+/// A request is not sent again after more bytes of its body were read, unless that is buffered completely.
 pub const MAX_KEPT: usize = 64 << 10;
 /// [`AttemptBody::read_ahead`] stops after this many bytes.
 const READ_AHEAD: usize = 16 << 10;
 
 /// The body of a request, for all attempts. Dropping it releases the kept data. `None` without a body.
-pub struct Replay<B>(Option<Rc<RefCell<Source<B>>>>);
+pub struct Replay<B: UploadBody>(Option<Rc<RefCell<Source<B>>>>);
 
 /// The body for one attempt: the kept data, then the rest from the client. The default is empty.
 pub struct AttemptBody<B>(Option<Rc<RefCell<Source<B>>>>);
@@ -27,10 +28,17 @@ pub struct AttemptBody<B>(Option<Rc<RefCell<Source<B>>>>);
 struct Source<B> {
     body: B,
     has_ended: bool,
-    /// All that was read from `body`. `None` if that was too much, or reading failed.
-    kept: Option<Frames>,
+    kept: Kept,
     /// The part of `kept` that the current attempt has not read.
     unread: Frames,
+}
+
+/// Where the data is that was read from the body.
+enum Kept {
+    Copy(Frames),
+    InBody,
+    /// It was too much, or reading failed.
+    Lost,
 }
 
 #[derive(Clone, Default)]
@@ -41,18 +49,18 @@ struct Frames {
 
 impl<B: UploadBody> Replay<B> {
     #[inline]
-    pub fn new(body: B) -> Self {
+    pub fn new(mut body: B) -> Self {
         if body.is_end_stream() {
             return Self(None);
         }
-        let source =
-            Source { body, has_ended: false, kept: Some(Frames::default()), unread: Frames::default() };
+        let kept = if body.keep() { Kept::InBody } else { Kept::Copy(Frames::default()) };
+        let source = Source { body, has_ended: false, kept, unread: Frames::default() };
         Self(Some(Rc::new(RefCell::new(source))))
     }
 
     /// Whether another attempt would get the whole body.
     pub fn is_possible(&self) -> bool {
-        self.0.as_ref().is_none_or(|source| source.borrow().kept.is_some())
+        self.0.as_ref().is_none_or(|source| !matches!(source.borrow().kept, Kept::Lost))
     }
 
     /// Requires [`Self::is_possible`], and that the body of the previous attempt is no longer read.
@@ -62,18 +70,29 @@ impl<B: UploadBody> Replay<B> {
     }
 }
 
-impl<B> Drop for Replay<B> {
+impl<B: UploadBody> Drop for Replay<B> {
     fn drop(&mut self) {
         if let Some(source) = &self.0 {
-            source.borrow_mut().kept = None;
+            source.borrow_mut().release();
         }
     }
 }
 
 impl<B: UploadBody> Source<B> {
     fn rewind(&mut self) {
-        if let Some(kept) = self.kept.as_ref().filter(|kept| !kept.is_empty()) {
-            self.unread = kept.clone();
+        match &self.kept {
+            Kept::Copy(kept) if !kept.is_empty() => self.unread = kept.clone(),
+            Kept::InBody => {
+                self.body.rewind();
+                (self.has_ended, self.unread) = (false, Frames::default());
+            }
+            Kept::Copy(_) | Kept::Lost => {}
+        }
+    }
+
+    fn release(&mut self) {
+        if let Kept::InBody = mem::replace(&mut self.kept, Kept::Lost) {
+            self.body.release();
         }
     }
 
@@ -87,7 +106,7 @@ impl<B: UploadBody> Source<B> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         match &frame {
             Some(Ok(frame)) => self.keep(frame),
-            Some(Err(_)) => self.kept = None,
+            Some(Err(_)) => self.release(),
             None => self.has_ended = true,
         }
         Poll::Ready(frame)
@@ -103,10 +122,13 @@ impl<B: UploadBody> Source<B> {
                 Poll::Ready(None) => self.has_ended = true,
                 // Kept whatever its size, because no backend has it yet.
                 Poll::Ready(Some(Ok(frame))) => {
-                    self.kept.iter_mut().chain([&mut self.unread]).for_each(|frames| frames.push(&frame));
+                    self.unread.push(&frame);
+                    if let Kept::Copy(kept) = &mut self.kept {
+                        kept.push(&frame);
+                    }
                 }
                 Poll::Ready(Some(Err(error))) => {
-                    self.kept = None;
+                    self.release();
                     return Err(error);
                 }
             }
@@ -115,9 +137,9 @@ impl<B: UploadBody> Source<B> {
     }
 
     fn keep(&mut self, frame: &Frame<Bytes>) {
-        let Some(kept) = &mut self.kept else { return };
+        let Kept::Copy(kept) = &mut self.kept else { return };
         match frame.data_ref() {
-            Some(data) if kept.data.len() + data.len() > MAX_KEPT => self.kept = None,
+            Some(data) if kept.data.len() + data.len() > MAX_KEPT => self.kept = Kept::Lost,
             _ => kept.push(frame),
         }
     }
@@ -196,6 +218,8 @@ mod tests {
 
     #[derive(Default)]
     struct Scripted(VecDeque<Result<Frame<Bytes>, RequestBodyError>>);
+
+    impl UploadBody for Scripted {}
 
     impl Body for Scripted {
         type Data = Bytes;

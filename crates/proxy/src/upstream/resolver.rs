@@ -21,7 +21,7 @@ use portcullis_base::outgoing::lookup::addresses_blocking;
 use portcullis_net::interfaces;
 use portcullis_snapshot::address_rule::{Reserved, judge};
 use portcullis_snapshot::clusters::balancing::Balancing;
-use portcullis_snapshot::clusters::resolution::{Answer, Unresolved};
+use portcullis_snapshot::clusters::resolution::{Answer, LiveCluster, Unresolved};
 use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::endpoint_health::{FailureKind, Moment};
 use portcullis_snapshot::endpoint_host::EndpointHost;
@@ -33,6 +33,7 @@ use super::dns::{self, Found, LookupError};
 use super::error::{FailureReason, UpstreamError};
 use crate::exchange::budgets::Exhausted;
 use crate::exchange::budgets::shares::Shares;
+use crate::exchange::last_addresses::LastAddresses;
 
 /// Bounds for the TTL. That of Docker's DNS is 10 minutes, although containers change their address at any time.
 const MIN_TTL: Duration = Duration::from_secs(1);
@@ -67,6 +68,7 @@ pub struct Resolver {
     /// The backends of URLs, by namespace.
     named: RefCell<AHashMap<(Arc<str>, Endpoint), Cluster>>,
     shares: Shares,
+    pub last: Arc<LastAddresses>,
     pub is_protected: Rc<IsProtected>,
     /// `None` outside a cluster, where all addresses are allowed.
     pub api_server: Option<Arc<ApiServerAddresses>>,
@@ -78,6 +80,7 @@ impl Default for Resolver {
             source: Rc::new(|host, port| Box::pin(async move { dns::look_up(&host, port).await })),
             named: RefCell::default(),
             shares: Shares::default(),
+            last: Arc::default(),
             is_protected: Rc::new(|_| false),
             api_server: None,
         }
@@ -158,7 +161,7 @@ impl Resolver {
             }
             Ok((addresses, ttl))
         };
-        spawn_local(publish(cluster.detached(), lookup, lock));
+        spawn_local(publish(cluster.detached(), lookup, self.last.clone(), lock));
     }
 }
 
@@ -178,14 +181,18 @@ type Judged = Result<Vec<SocketAddr>, Reserved>;
 async fn publish(
     cluster: Cluster,
     lookup: impl Future<Output = Result<(Judged, Duration), LookupError>>,
+    last: Arc<LastAddresses>,
     lock: OwnedMutexGuard<()>,
 ) {
-    let Some((host, _, resolution)) = cluster.name() else { return };
+    let Some((host, port, resolution)) = cluster.name() else { return };
     let store = |addresses, ttl| {
         let now = Moment::now();
         resolution.answer.store(Some(Arc::new(Answer { addresses, received: now, expires: now.after(ttl) })));
     };
-    let known = || resolution.answer.load().as_ref().and_then(|answer| answer.addresses.clone().ok());
+    let known = || match cluster.live() {
+        LiveCluster::Newer(known) => Some(known),
+        LiveCluster::Configured(_) => Some(Arc::new(cluster.resolved_to(host, &last.get(host, port)?))),
+    };
     let (mut lookup, mut lock) = (Box::pin(lookup), Some(lock));
     let outcome = match timeout(PATIENCE, &mut lookup).await {
         Ok(outcome) => outcome,
@@ -204,6 +211,7 @@ async fn publish(
     };
     match (outcome, known()) {
         (Ok((addresses, ttl)), _) => {
+            last.set(host, port, addresses.as_deref().unwrap_or_default());
             let addresses = addresses.map(|addresses| Arc::new(cluster.resolved_to(host, &addresses)));
             store(addresses.map_err(Unresolved::Refused), ttl.clamp(MIN_TTL, MAX_TTL));
         }
@@ -212,7 +220,10 @@ async fn publish(
             tracing::warn!(%backend, name, %error, "cannot resolve a name, so its last addresses stay in use");
             store(Ok(known), GRACE);
         }
-        (Err(error), _) => store(Err(Unresolved::NotFound(error.to_string().into())), MIN_TTL),
+        (Err(error), _) => {
+            last.set(host, port, &[]);
+            store(Err(Unresolved::NotFound(error.to_string().into())), MIN_TTL);
+        }
     }
 }
 

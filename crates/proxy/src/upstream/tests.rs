@@ -46,6 +46,8 @@ pub struct Upload {
     pub awaited: Option<oneshot::Receiver<()>>,
 }
 
+impl UploadBody for Upload {}
+
 impl http_body::Body for Upload {
     type Data = Bytes;
     type Error = RequestBodyError;

@@ -48,6 +48,7 @@ fn opens_and_closes_listeners_at_runtime() {
         upstream_tls: ClientTls::unverified(),
         mesh_tls: MeshTls::new(&OwnIdentity::default()),
         api_server: None,
+        last_addresses: Arc::default(),
     };
     let worker = thread::spawn(|| run(parts));
     let first = listen_on_new_port(&commands);

@@ -76,7 +76,7 @@ fn rejects_invalid_encodings() {
 fn accepts_padded_chunk_sizes_from_backends_only() {
     let padded = b"3  \r\nabc\r\n0 \r\n\r\n";
     let mut input = BytesMut::from(&padded[..]);
-    let mut decoder = ChunkDecoder::of_response();
+    let mut decoder = ChunkDecoder::of_response(false);
     assert_eq!(decoder.decode(&mut input), Ok(Some(Decoded::Data(Bytes::from_static(b"abc")))));
     assert_eq!(decoder.decode(&mut input), Ok(Some(Decoded::End(None))));
     assert!(decode(padded, padded.len()).is_err());

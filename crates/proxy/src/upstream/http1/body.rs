@@ -11,9 +11,9 @@ use portcullis_net::relay::RelayStream;
 
 use super::exchange::Http1Exchange;
 use crate::exchange::chunked::{ChunkDecoder, Decoded};
+use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::{FailureReason, UpstreamError};
 use crate::upstream::trailers::strip_trailers;
-use crate::upstream::upload_body::UploadBody;
 
 type Item = Result<Decoded, UpstreamError>;
 

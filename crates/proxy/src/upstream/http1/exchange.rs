@@ -13,10 +13,10 @@ use super::connection::UpstreamConnection;
 use super::response::{HeadReader, ResponseFraming, ResponseHead};
 use super::upload::{Http1Upload, UploadState};
 use crate::exchange::interim::Interim;
+use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::upstream::pool::Stack;
 use crate::upstream::timer::{ExchangeTimer, Patience, Wait};
-use crate::upstream::upload_body::UploadBody;
 
 pub struct Http1Exchange<B> {
     pub connection: Box<UpstreamConnection>,

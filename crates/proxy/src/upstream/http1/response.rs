@@ -148,9 +148,7 @@ impl HeadReader {
         let headers = Fields::parsed(head, response.headers);
         let mut headers = headers.ok_or(FailureReason::InvalidResponse("malformed header field"))?;
         if self.is_tolerant {
-            let own = response.reason.filter(|it| !it.is_empty() && Some(*it) != status.canonical_reason());
-            self.phrase =
-                own.map(|own| Box::new(ReasonPhrase(status, Bytes::copy_from_slice(own.as_bytes()))));
+            self.phrase = ReasonPhrase::of(head, status).map(Box::new);
         }
         if let Some(received) = &mut self.received {
             received.0 = Bytes::copy_from_slice(head);

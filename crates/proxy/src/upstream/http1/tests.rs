@@ -98,7 +98,7 @@ type Decoding = (Vec<u8>, Option<HeaderMap>, Vec<u8>);
 
 /// Decodes `pieces`. Returns the data, the trailers and the remaining input, or `None` if the end is missing.
 fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Result<Option<Decoding>, ChunkError> {
-    let (mut decoder, mut input, mut data) = (ChunkDecoder::of_response(), BytesMut::new(), Vec::new());
+    let (mut decoder, mut input, mut data) = (ChunkDecoder::of_response(false), BytesMut::new(), Vec::new());
     let mut end = None;
     for piece in pieces {
         input.extend_from_slice(piece);

@@ -11,11 +11,11 @@ use http_body::{Body, Frame};
 use super::output::Output;
 use super::request::RequestFraming;
 use crate::exchange::field_line::write_field;
+use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::upstream::replay::AttemptBody;
 use crate::upstream::stream::BackendStream;
 use crate::upstream::trailers::may_trail;
-use crate::upstream::upload_body::UploadBody;
 
 pub struct Http1Upload<B> {
     body: AttemptBody<B>,

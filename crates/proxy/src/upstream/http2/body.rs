@@ -10,10 +10,10 @@ use http_body::{Frame, SizeHint};
 
 use super::exchange::{Http2Exchange, explain};
 use super::received;
+use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::{Retry, UpstreamError};
 use crate::upstream::pieces::Pieces;
 use crate::upstream::trailers::{strip_grpc_trailers, strip_trailers};
-use crate::upstream::upload_body::UploadBody;
 
 pub struct Http2ResponseBody<B> {
     exchange: Http2Exchange<B>,

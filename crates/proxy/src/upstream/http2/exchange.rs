@@ -12,10 +12,10 @@ use portcullis_net::deadlines::Deadline;
 use super::received;
 use super::upload::Http2Upload;
 use crate::exchange::interim::Interim;
+use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::upstream::multiplexed::lease::Lease;
 use crate::upstream::timer::{ExchangeTimer, Patience, Wait};
-use crate::upstream::upload_body::UploadBody;
 
 pub struct Http2Exchange<B> {
     pub upload: Http2Upload<B>,

@@ -11,13 +11,13 @@ use super::body::Http2ResponseBody;
 use super::exchange::{Http2Exchange, PendingHead, explain};
 use super::request::request_for;
 use super::upload::Http2Upload;
+use crate::exchange::upload_body::UploadBody;
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::upstream::head::OutgoingHead;
 use crate::upstream::multiplexed::lease::Lease;
 use crate::upstream::replay::AttemptBody;
 use crate::upstream::timer::{ExchangeTimer, Patience};
-use crate::upstream::upload_body::UploadBody;
 
 pub async fn send<B: UploadBody>(
     mut lease: Lease,

@@ -9,13 +9,13 @@ use h2::SendStream;
 use http::HeaderMap;
 use http_body::{Body, Frame};
 
+use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::UpstreamError;
 use crate::upstream::multiplexed::connection::SEND_BUFFER;
 use crate::upstream::multiplexed::lease::Lease;
 use crate::upstream::replay::AttemptBody;
 use crate::upstream::timer::{ExchangeTimer, Wait};
 use crate::upstream::trailers::strip_trailers;
-use crate::upstream::upload_body::UploadBody;
 
 /// A last part up to this size is sent without reserving window first, so that it leaves together with the request
 /// head.

@@ -23,6 +23,8 @@ use crate::upstream::tests::replying;
 #[derive(Default)]
 struct Streamed(Upload);
 
+impl crate::exchange::upload_body::UploadBody for Streamed {}
+
 impl Body for Streamed {
     type Data = Bytes;
     type Error = RequestBodyError;
