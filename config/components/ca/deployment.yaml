@@ -9,6 +9,8 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: portcullis-ca
+  strategy:
+    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   template:
     metadata:
       labels:
@@ -23,6 +25,15 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         seccompProfile: { type: RuntimeDefault }
+      topologySpreadConstraints:
+      - maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: ScheduleAnyway
+        labelSelector: { matchLabels: { app.kubernetes.io/name: portcullis-ca } }
+      - maxSkew: 1
+        topologyKey: topology.kubernetes.io/zone
+        whenUnsatisfiable: ScheduleAnyway
+        labelSelector: { matchLabels: { app.kubernetes.io/name: portcullis-ca } }
       containers:
       - name: ca
         image: portcullis
@@ -42,6 +53,10 @@ spec:
         readinessProbe:
           httpGet: { path: /readyz, port: admin }
           periodSeconds: 5
+        lifecycle:
+          preStop:
+            # Keeps serving until all nodes have removed the pod from the Services.
+            sleep: { seconds: 10 }
         securityContext:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true

@@ -5,6 +5,7 @@ kind: Component
 resources:
 - ../ca-rbac
 - deployment.yaml
+- pod-disruption-budget.yaml
 - service.yaml
 - network-policy.yaml
 images:

@@ -7,6 +7,11 @@
 
 nameOverride: ""
 fullnameOverride: ""
+# Default: the namespace of the release.
+namespaceOverride: ""
+# Set by ingress-nginx.yaml. Where the same values have another effect in the chart of ingress-nginx, they have that
+# effect: see docs/migrating-from-ingress-nginx.md.
+ingressNginxDefaults: false
 # Registry for all images, without a trailing slash.
 global:
   image:
@@ -20,31 +25,46 @@ controller:
   image:
     registry: ""
     image: portcullis
+    # Replaces registry and image.
+    repository: ""
     # Default: the appVersion of the chart.
     tag: ""
     digest: ""
     pullPolicy: IfNotPresent
+    # With null, the cluster or the image selects them.
     runAsUser: 65532
     runAsGroup: 65532
+    seccompProfile: null
+  containerName: controller
 
   # Deployment or DaemonSet.
   kind: Deployment
   replicaCount: 2
-  # Ports of the process. Ports below 1024 add the capability NET_BIND_SERVICE.
+  # Ports of the process. Ports below 1024 add the capability NET_BIND_SERVICE. Further entries only declare a port,
+  # such as that of the setting redirect-port.
   containerPort:
     http: 8080
     https: 8443
+  # For these four, see docs/bare-metal.md.
   hostNetwork: false
+  # With hostNetwork, a new pod serves on the ports of the node before the old one stops.
+  sharePorts: false
+  # Serves the admin API to other hosts also with hostNetwork, and where metrics are exposed.
+  remoteAdmin: false
   hostPort:
     enabled: false
     ports:
       http: 80
       https: 443
   dnsPolicy: ClusterFirst
+  # Address of the admin port, and default host of the probes. Default: all addresses.
+  healthCheckHost: ""
 
   # Settings: see docs/settings.md. ConfigMap keys of ingress-nginx with the same meaning have the same name.
   config: {}
   configAnnotations: {}
+  tcp: { annotations: {} }
+  udp: { annotations: {} }
   # Headers for all responses, and for all requests to backends.
   addHeaders: {}
   proxySetHeaders: {}
@@ -64,9 +84,11 @@ controller:
     controllerValue: ""
     annotations: {}
     parameters: {}
+    # Names of further classes with the same controller.
+    aliases: []
 
-  # GatewayClass, created if the cluster has the Gateway API. The setting gateway-controller is its controller name,
-  # by default portcullis.dev/gateway-controller with the same rules as for controllerValue.
+  # GatewayClass, created if the cluster has the Gateway API, and never deleted. The setting gateway-controller is its
+  # controller name, by default portcullis.dev/gateway-controller with the same rules as for controllerValue.
   gatewayClassResource:
     enabled: true
     name: portcullis
@@ -105,6 +127,9 @@ controller:
   # Fields of these two replace the defaults of the same name, which satisfy the restricted Pod Security Standard.
   podSecurityContext: {}
   containerSecurityContext: {}
+  sysctls: {}
+  shareProcessNamespace: false
+  hostname: ""
   dnsConfig: {}
   hostAliases: []
   runtimeClassName: ""
@@ -118,15 +143,20 @@ controller:
   # Default: spread across nodes and zones.
   topologySpreadConstraints: []
 
+  # Default: a Deployment starts a new pod first, unless it uses ports of the node without sharePorts.
   updateStrategy: {}
   minReadySeconds: 0
+  progressDeadlineSeconds: 0
   # Must exceed the sum of preStopSleepSeconds and the setting worker-shutdown-timeout.
   terminationGracePeriodSeconds: 270
-  # Time in which a terminating pod keeps serving, until load balancers have removed it.
+  # Time in which a terminating pod keeps serving, until load balancers have removed it. If it exceeds the grace
+  # period, half of that period applies.
   preStopSleepSeconds: 15
   # Hooks of the container. The image has no shell: of a preStop command with one, only `sleep N` is kept. A preStop
   # hook replaces preStopSleepSeconds.
   lifecycle: {}
+  # The chart sets the path and the port of a probe. null removes the probe.
+  startupProbe: {}
   livenessProbe:
     periodSeconds: 10
     timeoutSeconds: 1
@@ -141,10 +171,12 @@ controller:
     requests:
       cpu: 100m
       memory: 128Mi
+  resizePolicy: []
 
-  # PodDisruptionBudget: set one of these.
+  # PodDisruptionBudget, with more than one replica: set one of these.
   minAvailable: ""
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: ""
 
   autoscaling:
     enabled: false
@@ -156,6 +188,20 @@ controller:
     behavior:
       scaleDown:
         stabilizationWindowSeconds: 600
+  # Further metrics of the HorizontalPodAutoscaler.
+  autoscalingTemplate: []
+  # A ScaledObject of KEDA, instead of autoscaling.
+  keda:
+    enabled: false
+    minReplicas: 1
+    maxReplicas: 11
+    pollingInterval: 30
+    cooldownPeriod: 300
+    restoreToOriginalReplicaCount: false
+    triggers: []
+    fallback: {}
+    behavior: {}
+    scaledObject: { annotations: {} }
 
   service:
     enabled: true
@@ -163,11 +209,18 @@ controller:
     annotations: {}
     labels: {}
     clusterIP: ""
+    clusterIPs: []
     externalIPs: []
     loadBalancerIP: ""
     loadBalancerClass: ""
     loadBalancerSourceRanges: []
+    allocateLoadBalancerNodePorts: null
+    # Empty: Cluster, but `helm upgrade` keeps the policy of a Service that exists.
     externalTrafficPolicy: Local
+    healthCheckNodePort: 0
+    trafficDistribution: ""
+    # Declares the protocols http and https of the ports, which some load balancers use for health checks.
+    appProtocol: false
     sessionAffinity: ""
     ipFamilyPolicy: PreferDualStack
     ipFamilies: []
@@ -202,10 +255,15 @@ controller:
       labels: {}
       type: ""
       clusterIP: ""
+      clusterIPs: []
       externalIPs: []
       loadBalancerIP: ""
       loadBalancerSourceRanges: []
+      allocateLoadBalancerNodePorts: null
       externalTrafficPolicy: ""
+      healthCheckNodePort: 0
+      trafficDistribution: ""
+      appProtocol: false
       sessionAffinity: ""
       ipFamilyPolicy: ""
       ipFamilies: []
@@ -216,22 +274,44 @@ controller:
   metrics:
     enabled: false
     port: 10254
+    # In the Service. The port of the container is named admin.
+    portName: metrics
     service:
       enabled: true
       annotations: {}
       labels: {}
       servicePort: 10254
+      # Headless, unless it has another type or external addresses.
+      type: ClusterIP
+      clusterIP: ""
+      externalIPs: []
+      externalTrafficPolicy: ""
+      loadBalancerIP: ""
+      loadBalancerSourceRanges: []
+      nodePort: ""
     serviceMonitor:
       enabled: false
       namespace: ""
       additionalLabels: {}
       scrapeInterval: 30s
+      scrapeTimeout: ""
+      annotations: {}
+      namespaceSelector: {}
+      honorLabels: false
+      jobLabel: ""
+      targetLabels: []
+      sampleLimit: 0
+      targetLimit: 0
+      labelLimit: 0
+      labelNameLengthLimit: 0
+      labelValueLengthLimit: 0
       relabelings: []
       metricRelabelings: []
     prometheusRule:
       enabled: false
       namespace: ""
       additionalLabels: {}
+      annotations: {}
       # Default: the alerts in config/kubernetes/optional/prometheus-rule.yaml.
       rules: []
 
@@ -263,6 +343,16 @@ controller:
     annotations: {}
     namespaceSelector: {}
     objectSelector: {}
+    labels: {}
+    service:
+      annotations: {}
+      servicePort: 443
+      type: ClusterIP
+      clusterIP: ""
+      clusterIPs: []
+      externalIPs: []
+      loadBalancerIP: ""
+      loadBalancerSourceRanges: []
 
 # Backend for requests without a route and for `custom-http-errors`. Without an image, the gateway responds itself.
 defaultBackend:
@@ -276,6 +366,11 @@ defaultBackend:
     digest: ""
     pullPolicy: IfNotPresent
     runAsUser: 65534
+    runAsGroup: null
+    runAsNonRoot: true
+    allowPrivilegeEscalation: false
+    readOnlyRootFilesystem: false
+    seccompProfile: { type: RuntimeDefault }
   port: 8080
   replicaCount: 1
   extraArgs: {}
@@ -292,6 +387,36 @@ defaultBackend:
   affinity: {}
   topologySpreadConstraints: []
   priorityClassName: ""
+  runtimeClassName: ""
+  labels: {}
+  podSecurityContext: {}
+  # Replaces the security fields of `image`.
+  containerSecurityContext: {}
+  livenessProbe: { initialDelaySeconds: 30, timeoutSeconds: 5 }
+  readinessProbe: { periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 6 }
+  updateStrategy: {}
+  minReadySeconds: 0
+  minAvailable: 1
+  maxUnavailable: ""
+  unhealthyPodEvictionPolicy: ""
+  autoscaling:
+    enabled: false
+    annotations: {}
+    minReplicas: 1
+    maxReplicas: 2
+    targetCPUUtilizationPercentage: 50
+    targetMemoryUtilizationPercentage: 50
+  networkPolicy: { enabled: false }
+  serviceAccount: { create: true, name: "", automountServiceAccountToken: false }
+  service:
+    annotations: {}
+    servicePort: 80
+    type: ClusterIP
+    clusterIP: ""
+    clusterIPs: []
+    externalIPs: []
+    loadBalancerIP: ""
+    loadBalancerSourceRanges: []
 
 # TCP and UDP services, such as `5432: shop/database:5432`: see docs/layer4.md.
 tcp: {}
@@ -307,7 +432,7 @@ ca:
   mode: Deployment
   # Namespace of the root, the Lease, the Services and the Deployment.
   namespace: istio-system
-  # Creates it if it is missing. It is never deleted.
+  # Creates it if it is missing, with a Job that runs before the installation. It is never deleted. Requires rbac.create.
   createNamespace: true
   # Services with the ports 8060 and 15012. Add istio-citadel after you have deleted the Service of Citadel.
   services: [istio-ca]
@@ -352,6 +477,8 @@ mesh:
 
 rbac:
   create: true
+  # With controller.scope, grants the permissions in a Role instead of a ClusterRole, without the Gateway API.
+  scope: false
 
 serviceAccount:
   create: true

@@ -25,8 +25,7 @@ a class that exists keeps its value. Otherwise the class .usualClass gets .usual
 
 {{- /* .setting names the controller; the other fields are those of portcullis.controllerName. */ -}}
 {{- define "portcullis.gatewayClassController" -}}
-{{- $controller := .root.Values.controller -}}
-{{- $stated := get (default dict $controller.extraArgs) .setting | default (get (default dict $controller.config) .setting) -}}
+{{- $stated := include "portcullis.setting" (list .root .setting) -}}
 {{- include "portcullis.controllerName" (merge (dict
   "api" "gateway.networking.k8s.io/v1" "kind" "GatewayClass" "field" "controllerName"
   "stated" $stated "usual" (printf "portcullis.dev/%s" .setting)) .) -}}
@@ -35,7 +34,7 @@ a class that exists keeps its value. Otherwise the class .usualClass gets .usual
 {{- define "portcullis.gatewayController" -}}
 {{- $class := default dict .Values.controller.gatewayClassResource -}}
 {{- include "portcullis.gatewayClassController" (dict "root" . "setting" "gateway-controller"
-  "class" $class.name "isCreated" $class.enabled "usualClass" "portcullis") -}}
+  "class" $class.name "isCreated" (and $class.enabled (not (include "portcullis.hasOnlyRoles" .))) "usualClass" "portcullis") -}}
 {{- end -}}
 
 {{- define "portcullis.waypointController" -}}
@@ -51,7 +50,7 @@ a class that exists keeps its value. Otherwise the class .usualClass gets .usual
 {{- $release := printf "%s/%s" .Release.Namespace .Release.Name }}
 {{- /* An installation that creates no RBAC rules may lack the permission to list classes. */}}
 {{- range $kind, $api := dict "IngressClass" "networking.k8s.io/v1" "GatewayClass" "gateway.networking.k8s.io/v1" }}
-{{- if and $.Values.rbac.create ($.Capabilities.APIVersions.Has (printf "%s/%s" $api $kind)) }}
+{{- if and $.Values.rbac.create (not $.Values.rbac.scope) ($.Capabilities.APIVersions.Has (printf "%s/%s" $api $kind)) }}
 {{- range (lookup $api $kind "" "").items }}
 {{- $helm := default dict .metadata.annotations }}
 {{- $owner := printf "%s/%s" (get $helm "meta.helm.sh/release-namespace") (get $helm "meta.helm.sh/release-name") }}

@@ -1,6 +1,6 @@
 {{- /* The setting gateway-ports as ports of a Service. */ -}}
 {{- define "portcullis.gatewayPorts" -}}
-{{- range regexFindAll "[0-9:]+(/udp)?" (toString (get .Values.controller.config "gateway-ports")) -1 }}
+{{- range regexFindAll "[0-9:]+(/udp)?" (include "portcullis.setting" (list . "gateway-ports")) -1 }}
 {{- $ports := splitList ":" (trimSuffix "/udp" .) }}
 {{- $protocol := ternary "udp" "tcp" (hasSuffix "/udp" .) }}
 - name: gateway-{{ first $ports }}-{{ $protocol }}
@@ -12,5 +12,15 @@
 
 {{- /* Not empty if each Gateway gets a Service. */ -}}
 {{- define "portcullis.hasGatewayServices" -}}
-{{- if eq (toString (get .Values.controller.config "gateway-addresses")) "service" }}true{{ end -}}
+{{- if eq (include "portcullis.setting" (list . "gateway-addresses")) "service" }}true{{ end -}}
+{{- end -}}
+
+{{- /* The GatewayClasses of the release, separated by commas, whether or not the cluster has the Gateway API. */ -}}
+{{- define "portcullis.gatewayClasses" -}}
+{{- $names := list -}}
+{{- with .Values.controller.gatewayClassResource -}}
+{{- if and .enabled (not (include "portcullis.hasOnlyRoles" $)) }}{{ $names = list .name }}{{ end -}}
+{{- end -}}
+{{- if (.Values.mesh).enabled }}{{ $names = append $names (printf "%s-waypoint" (include "portcullis.fullname" .)) }}{{ end -}}
+{{- join "," $names -}}
 {{- end -}}

@@ -18,14 +18,14 @@ field with the number. */ -}}
 {{- $name := include "portcullis.fullname" . }}
 {{- range $suffix := list "" "-internal" }}
 {{- $service := include (printf "%s/service%s.yaml" $.Template.BasePath $suffix) $ | fromYaml }}
-{{- with and $service (lookup "v1" "Service" $.Release.Namespace (print $name $suffix)) }}
+{{- with and $service (lookup "v1" "Service" (include "portcullis.namespace" $) (print $name $suffix)) }}
 {{- with include "portcullis.mergedNumbers" (dict "key" "port" "old" .spec.ports "new" $service.spec.ports) }}
 - Service ports:{{ . }}
 {{- end }}
 {{- end }}
 {{- end }}
 {{- $workload := include (print .Template.BasePath "/controller.yaml") . | fromYaml }}
-{{- with lookup "apps/v1" $workload.kind .Release.Namespace $name }}
+{{- with lookup "apps/v1" $workload.kind (include "portcullis.namespace" .) $name }}
 {{- $old := (first .spec.template.spec.containers).ports }}
 {{- $new := (first $workload.spec.template.spec.containers).ports }}
 {{- with include "portcullis.mergedNumbers" (dict "key" "containerPort" "old" $old "new" $new) }}

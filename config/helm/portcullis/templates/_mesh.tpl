@@ -71,13 +71,13 @@ ca-bundle-port: 8061
 {{- end }}
 {{- end }}
 {{- if (.Values.mesh).enabled }}
-{{- $issued := printf "%s/istio.%s" .Release.Namespace (include "portcullis.serviceAccountName" .) }}
+{{- $issued := printf "%s/istio.%s" (include "portcullis.namespace" .) (include "portcullis.serviceAccountName" .) }}
 {{- $volume := include "portcullis.meshIdentityPath" . }}
 mesh-port: 15443
 hbone-port: 15008
 hbone-certificate: {{ coalesce .Values.mesh.certificate $volume $issued | quote }}
-waypoint-service: {{ .Release.Namespace }}/{{ include "portcullis.fullname" . }}-mesh
-mesh-trust-bundle: {{ default (printf "%s/istio-ca-root-cert" .Release.Namespace) $volume }}
+waypoint-service: {{ include "portcullis.namespace" . }}/{{ include "portcullis.fullname" . }}-mesh
+mesh-trust-bundle: {{ default (printf "%s/istio-ca-root-cert" (include "portcullis.namespace" .)) $volume }}
 mesh-trust-domain: {{ quote .Values.mesh.trustDomain }}
 mesh-root-namespace: {{ quote .Values.mesh.rootNamespace }}
 {{- end }}

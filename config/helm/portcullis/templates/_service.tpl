@@ -1,68 +1,73 @@
+{{- /* The type and the addresses of a Service, from its values. */ -}}
+{{- define "portcullis.serviceFields" -}}
+{{- $names := list . "type" "clusterIP" "clusterIPs" "externalIPs" "sessionAffinity" "ipFamilyPolicy" "ipFamilies" -}}
+{{- if eq (toString .type) "LoadBalancer" -}}
+{{- $names = concat $names (list "loadBalancerIP" "loadBalancerClass" "loadBalancerSourceRanges") -}}
+{{- end -}}
+{{- include "portcullis.fields" $names -}}
+{{- end -}}
+
+{{- /* The externalTrafficPolicy of a Service for clients, or nothing for Cluster. Without a value, an upgrade keeps
+Local, because Cluster would hide client addresses from allowlists. */ -}}
+{{- define "portcullis.trafficPolicy" -}}
+{{- $root := .root -}}
+{{- with .values -}}
+{{- if or (has .type (list "NodePort" "LoadBalancer")) (and .externalIPs $root.Values.ingressNginxDefaults) -}}
+{{- if .externalTrafficPolicy -}}
+{{- .externalTrafficPolicy -}}
+{{- else if $root.Release.IsUpgrade -}}
+{{- $live := lookup "v1" "Service" (include "portcullis.namespace" $root) .name -}}
+{{- if eq (dig "spec" "externalTrafficPolicy" "" $live) "Local" }}Local{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- /* A Service for clients. .values has the form of controller.service, with a name. */ -}}
 {{- define "portcullis.service" -}}
 {{- $root := .root -}}
-{{- with .values -}}
+{{- $policy := include "portcullis.trafficPolicy" . -}}
+{{- with $service := .values -}}
+{{- $nodePorts := ternary (default dict .nodePorts) dict (has .type (list "NodePort" "LoadBalancer")) -}}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ .name }}
-  namespace: {{ $root.Release.Namespace }}
-  labels:
-    {{- include "portcullis.labels" $root | nindent 4 }}
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  namespace: {{ include "portcullis.namespace" $root }}
+  labels: {{- include "portcullis.labelsWith" (list $root .labels) | nindent 4 }}
   {{- with .annotations }}
   annotations: {{- include "portcullis.expandStrings" (dict "root" $root "value" .) | trim | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .type }}
-  {{- with .clusterIP }}
-  clusterIP: {{ . }}
+  {{- include "portcullis.serviceFields" . | nindent 2 }}
+  {{- with $policy }}
+  externalTrafficPolicy: {{ . }}
   {{- end }}
-  {{- with .externalIPs }}
-  externalIPs: {{- toYaml . | nindent 2 }}
+  {{- if eq (toString .type) "LoadBalancer" }}
+  {{- with include "portcullis.text" .allocateLoadBalancerNodePorts }}
+  allocateLoadBalancerNodePorts: {{ . }}
   {{- end }}
-  {{- if eq .type "LoadBalancer" }}
-  {{- with .loadBalancerIP }}
-  loadBalancerIP: {{ . }}
-  {{- end }}
-  {{- with .loadBalancerClass }}
-  loadBalancerClass: {{ . }}
-  {{- end }}
-  {{- with .loadBalancerSourceRanges }}
-  loadBalancerSourceRanges: {{- toYaml . | nindent 2 }}
+  {{- if and .healthCheckNodePort (eq $policy "Local") }}
+  healthCheckNodePort: {{ .healthCheckNodePort }}
   {{- end }}
   {{- end }}
-  {{- if and .externalTrafficPolicy (ne .type "ClusterIP") }}
-  externalTrafficPolicy: {{ .externalTrafficPolicy }}
-  {{- end }}
-  {{- with .sessionAffinity }}
-  sessionAffinity: {{ . }}
-  {{- end }}
-  {{- with .ipFamilyPolicy }}
-  ipFamilyPolicy: {{ . }}
-  {{- end }}
-  {{- with .ipFamilies }}
-  ipFamilies: {{- toYaml . | nindent 2 }}
+  {{- if and .trafficDistribution (semverCompare ">=1.31.0-0" $root.Capabilities.KubeVersion.Version) }}
+  trafficDistribution: {{ .trafficDistribution }}
   {{- end }}
   selector: {{- include "portcullis.selectorLabels" $root | nindent 4 }}
   ports:
-  {{- if .enableHttp }}
-  - name: http
-    port: {{ .ports.http }}
-    targetPort: {{ (.targetPorts).http | default "http" }}
-    {{- if and .nodePorts.http (ne .type "ClusterIP") }}
-    nodePort: {{ .nodePorts.http }}
+  {{- range $name, $isEnabled := dict "http" .enableHttp "https" .enableHttps }}
+  {{- if $isEnabled }}
+  - name: {{ $name }}
+    port: {{ get $service.ports $name }}
+    targetPort: {{ include "portcullis.target" (list $root (get (default dict $service.targetPorts) $name | default $name)) }}
+    {{- if $service.appProtocol }}
+    appProtocol: {{ $name }}
+    {{- end }}
+    {{- with get $nodePorts $name }}
+    nodePort: {{ . }}
     {{- end }}
   {{- end }}
-  {{- if .enableHttps }}
-  - name: https
-    port: {{ .ports.https }}
-    targetPort: {{ (.targetPorts).https | default "https" }}
-    {{- if and .nodePorts.https (ne .type "ClusterIP") }}
-    nodePort: {{ .nodePorts.https }}
-    {{- end }}
   {{- end }}
   {{- /* Without a value, as after `helm upgrade --reuse-values`, the default applies. */}}
   {{- if and .enableHttps (ne (toString .enableHttp3) "false") (include "portcullis.http3" $root) }}
@@ -70,24 +75,19 @@ spec:
     port: {{ .ports.https }}
     protocol: UDP
     targetPort: http3
-    {{- if and .nodePorts.https (ne .type "ClusterIP") }}
-    nodePort: {{ .nodePorts.https }}
+    {{- with $nodePorts.https }}
+    nodePort: {{ . }}
     {{- end }}
   {{- end }}
   {{- with include "portcullis.gatewayPorts" $root }}{{ trim . | nindent 2 }}{{ end }}
-  {{- $service := . }}
-  {{- range $protocol := list "tcp" "udp" }}
-  {{- range $port, $_ := get $root.Values $protocol }}
-  {{- $name := include "portcullis.streamPort" (dict "root" $root "port" $port "protocol" $protocol) }}
-  - name: {{ $name }}
-    port: {{ $port }}
-    protocol: {{ upper $protocol }}
-    targetPort: {{ $name }}
-    {{- $nodePort := get (default dict (get $service.nodePorts $protocol)) $port }}
-    {{- if and $nodePort (ne $service.type "ClusterIP") }}
-    nodePort: {{ $nodePort }}
+  {{- range include "portcullis.streamPorts" $root | fromYamlArray }}
+  - name: {{ .name }}
+    port: {{ .port }}
+    protocol: {{ .protocol }}
+    targetPort: {{ include "portcullis.target" (list $root .name) }}
+    {{- with get (get $nodePorts (lower .protocol) | default dict) (toString .port) }}
+    nodePort: {{ . }}
     {{- end }}
-  {{- end }}
   {{- end }}
 {{- end }}
 {{- end -}}
@@ -113,4 +113,14 @@ spec:
 {{- define "portcullis.publishedService" -}}
 {{- include "portcullis.fullname" . -}}
 {{- if and (include "portcullis.hasInternalService" .) (not (include "portcullis.hasExternalService" .)) }}-internal{{ end -}}
+{{- end -}}
+
+{{- /* The setting publish-service. Without it, the gateway publishes the addresses of its nodes. */ -}}
+{{- define "portcullis.publishService" -}}
+{{- $publish := default dict .Values.controller.publishService -}}
+{{- if and $publish.enabled $publish.pathOverride -}}
+{{- $publish.pathOverride -}}
+{{- else if and $publish.enabled (or (include "portcullis.hasExternalService" .) (include "portcullis.hasInternalService" .)) -}}
+{{- include "portcullis.namespace" . }}/{{ include "portcullis.publishedService" . -}}
+{{- end -}}
 {{- end -}}

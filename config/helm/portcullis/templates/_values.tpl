@@ -22,7 +22,7 @@
 
 {{- define "portcullis.nginx.name" }}{{ include "portcullis.name" . }}{{ end -}}
 {{- define "portcullis.nginx.chart" }}{{ .Chart.Name }}-{{ .Chart.Version }}{{ end -}}
-{{- define "portcullis.nginx.namespace" }}{{ .Release.Namespace }}{{ end -}}
+{{- define "portcullis.nginx.namespace" }}{{ include "portcullis.namespace" . }}{{ end -}}
 {{- define "portcullis.nginx.fullname" }}{{ include "portcullis.fullname" . }}{{ end -}}
 {{- define "portcullis.nginx.labels" }}{{ include "portcullis.commonLabels" . }}{{ end -}}
 {{- define "portcullis.nginx.serviceAccountName" }}{{ include "portcullis.serviceAccountName" . }}{{ end -}}
@@ -33,9 +33,43 @@
 {{- omit (include "portcullis.selectorLabels" . | fromYaml) "app.kubernetes.io/component" | toYaml -}}
 {{- end -}}
 
-{{- /* The fields of the mapping .defaults, replaced by those of .value. */ -}}
+{{- /* The fields of the mapping .defaults, replaced by those of .value. A field with null is removed. */ -}}
 {{- define "portcullis.override" -}}
 {{- $result := deepCopy .defaults -}}
-{{- range $key, $value := .value }}{{ $_ := set $result $key $value }}{{ end -}}
+{{- range $key, $value := .value -}}
+{{- $_ := set $result $key $value -}}
+{{- if kindIs "invalid" $value }}{{ $_ := unset $result $key }}{{ end -}}
+{{- end -}}
 {{- toYaml $result -}}
+{{- end -}}
+
+{{- /* A value as text. Integers keep their digits: Helm reads them as floating-point and would write 6.3e+07. */ -}}
+{{- define "portcullis.text" -}}
+{{- if and (kindIs "float64" .) (eq . (floor .)) -}}
+{{- int64 . -}}
+{{- else if not (kindIs "invalid" .) -}}
+{{- . -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* A list of mappings as one mapping of strings, for labels and annotations. Later entries replace earlier ones. */ -}}
+{{- define "portcullis.merged" -}}
+{{- $result := dict -}}
+{{- range . -}}
+{{- range $key, $value := . }}{{ $_ := set $result $key (include "portcullis.text" $value) }}{{ end -}}
+{{- end -}}
+{{- toYaml $result -}}
+{{- end -}}
+
+{{- define "portcullis.strings" -}}
+{{- include "portcullis.merged" (list .) -}}
+{{- end -}}
+
+{{- /* The fields of (list MAPPING NAME…) that are not empty. */ -}}
+{{- define "portcullis.fields" -}}
+{{- $result := dict -}}
+{{- range $name := rest . -}}
+{{- with get (first $) $name }}{{ $_ := set $result $name . }}{{ end -}}
+{{- end -}}
+{{- with $result }}{{ toYaml . }}{{ end -}}
 {{- end -}}

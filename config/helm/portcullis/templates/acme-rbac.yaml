@@ -1,5 +1,4 @@
-{{- $setting := get (default dict .Values.controller.config) "acme-secret" }}
-{{- $secret := include "portcullis.expand" (dict "root" . "text" (toString $setting)) | splitList "/" }}
+{{- $secret := include "portcullis.setting" (list . "acme-secret") | splitList "/" }}
 {{- if and .Values.rbac.create (eq (len $secret) 2) }}
 {{- /* Not the name in config/kubernetes/optional/acme.yaml: Helm refuses to replace objects that it did not create. */}}
 {{- $name := printf "%s-acme-state" (include "portcullis.fullname" .) }}
@@ -30,5 +29,5 @@ metadata:
   labels: {{- include "portcullis.labels" . | nindent 4 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
 subjects:
-- { kind: ServiceAccount, name: {{ include "portcullis.serviceAccountName" . }}, namespace: {{ .Release.Namespace }} }
+- { kind: ServiceAccount, name: {{ include "portcullis.serviceAccountName" . }}, namespace: {{ include "portcullis.namespace" . }} }
 {{- end }}

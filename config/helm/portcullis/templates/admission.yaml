@@ -1,26 +1,32 @@
 {{- with .Values.controller.admissionWebhooks }}
 {{- if .enabled }}
+{{- $service := default dict .service }}
+{{- $port := default 443 $service.servicePort }}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "portcullis.fullname" $ }}-admission
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ include "portcullis.namespace" $ }}
   labels: {{- include "portcullis.labels" $ | nindent 4 }}
+  {{- with $service.annotations }}
+  annotations: {{- include "portcullis.strings" . | nindent 4 }}
+  {{- end }}
 spec:
+  {{- include "portcullis.serviceFields" $service | nindent 2 }}
   selector: {{- include "portcullis.selectorLabels" $ | nindent 4 }}
   ports:
   - name: https
-    port: 443
-    targetPort: webhook
+    port: {{ $port }}
+    targetPort: {{ include "portcullis.target" (list $ "webhook") }}
 ---
 {{- /* The leader sets caBundle. */}}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:
   name: {{ include "portcullis.fullname" $ }}
-  labels: {{- include "portcullis.labels" $ | nindent 4 }}
+  labels: {{- include "portcullis.labelsWith" (list $ .labels) | nindent 4 }}
   {{- with .annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  annotations: {{- include "portcullis.strings" . | nindent 4 }}
   {{- end }}
 webhooks:
 - name: ingresses.portcullis.dev
@@ -43,7 +49,8 @@ webhooks:
   clientConfig:
     service:
       name: {{ include "portcullis.fullname" $ }}-admission
-      namespace: {{ $.Release.Namespace }}
+      namespace: {{ include "portcullis.namespace" $ }}
+      port: {{ $port }}
       path: /networking/v1/ingresses
 {{- if .secrets }}
 {{- $scope := $.Values.controller.scope }}
@@ -75,7 +82,8 @@ webhooks:
   clientConfig:
     service:
       name: {{ include "portcullis.fullname" $ }}-admission
-      namespace: {{ $.Release.Namespace }}
+      namespace: {{ include "portcullis.namespace" $ }}
+      port: {{ $port }}
       path: /core/v1/secrets
 {{- end }}
 {{- end }}

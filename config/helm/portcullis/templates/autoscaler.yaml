@@ -1,28 +1,28 @@
-{{- $autoscaling := .Values.controller.autoscaling }}
-{{- if and $autoscaling.enabled (eq .Values.controller.kind "Deployment") }}
-apiVersion: autoscaling/v2
-kind: HorizontalPodAutoscaler
+{{- $controller := .Values.controller }}
+{{- $metadata := include "portcullis.metadata" . | fromYaml }}
+{{- if eq (include "portcullis.autoscaler" .) "autoscaling" }}
+{{- include "portcullis.horizontalAutoscaler" (dict "metadata" $metadata "values" $controller.autoscaling "metrics" $controller.autoscalingTemplate) }}
+{{- else if include "portcullis.autoscaler" . }}
+{{- with $controller.keda }}
+apiVersion: keda.sh/v1alpha1
+kind: ScaledObject
 metadata:
-  name: {{ include "portcullis.fullname" . }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "portcullis.labels" . | nindent 4 }}
-  {{- with $autoscaling.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  {{- toYaml $metadata | nindent 2 }}
+  {{- with (.scaledObject).annotations }}
+  annotations: {{- include "portcullis.strings" . | nindent 4 }}
   {{- end }}
 spec:
-  scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: {{ include "portcullis.fullname" . }} }
-  minReplicas: {{ $autoscaling.minReplicas }}
-  maxReplicas: {{ $autoscaling.maxReplicas }}
-  metrics:
-  {{- range $resource, $target := dict "cpu" $autoscaling.targetCPUUtilizationPercentage "memory" $autoscaling.targetMemoryUtilizationPercentage }}
-  {{- if $target }}
-  - type: Resource
-    resource:
-      name: {{ $resource }}
-      target: { type: Utilization, averageUtilization: {{ $target }} }
+  scaleTargetRef: { name: {{ $metadata.name }} }
+  minReplicaCount: {{ .minReplicas }}
+  maxReplicaCount: {{ .maxReplicas | default 11 }}
+  {{- include "portcullis.fields" (list . "pollingInterval" "cooldownPeriod" "triggers") | nindent 2 }}
+  {{- if .fallback }}
+  fallback: {{- merge (dict) .fallback (dict "failureThreshold" 3 "replicas" .maxReplicas) | toYaml | nindent 4 }}
   {{- end }}
-  {{- end }}
-  {{- with $autoscaling.behavior }}
-  behavior: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  advanced:
+    restoreToOriginalReplicaCount: {{ default false .restoreToOriginalReplicaCount }}
+    {{- with .behavior }}
+    horizontalPodAutoscalerConfig: {{- toYaml (dict "behavior" .) | nindent 6 }}
+    {{- end }}
+{{- end }}
 {{- end }}

@@ -1,6 +1,7 @@
 {{- if eq (include "portcullis.caMode" .) "Deployment" }}
 {{- $ca := .Values.ca }}
 {{- $name := printf "%s-ca" (include "portcullis.fullname" .) }}
+{{- $selector := include "portcullis.caSelectorLabels" . | fromYaml }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -19,7 +20,9 @@ spec:
   replicas: {{ $ca.replicaCount }}
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit }}
   selector:
-    matchLabels: {{- include "portcullis.caSelectorLabels" . | nindent 6 }}
+    matchLabels: {{- toYaml $selector | nindent 6 }}
+  strategy:
+    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   template:
     metadata:
       labels:
@@ -32,11 +35,8 @@ spec:
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 6 }}
       {{- end }}
-      {{- range $field := list "nodeSelector" "tolerations" "affinity" }}
-      {{- with get $ca $field }}
-      {{ $field }}: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- end }}
+      {{- include "portcullis.fields" (list $ca "nodeSelector" "tolerations" "affinity") | nindent 6 }}
+      topologySpreadConstraints: {{- include "portcullis.spread" $selector | nindent 6 }}
       securityContext: {{- include "portcullis.podSecurityContext" . | nindent 8 }}
       containers:
       - name: ca
@@ -70,10 +70,7 @@ spec:
         {{- if ($ca.bundleEndpoint).enabled }}
         - --bundle-port=8061
         {{- end }}
-        {{- range $flag, $value := $ca.extraArgs }}
-        {{- $value = include "portcullis.text" $value }}
-        - {{ ternary (printf "--%s" $flag) (printf "--%s=%s" $flag $value) (empty $value) | quote }}
-        {{- end }}
+        {{- include "portcullis.extraArgs" $ca.extraArgs | trim | nindent 8 }}
         env:
         - name: POD_NAME
           valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -86,11 +83,17 @@ spec:
         readinessProbe:
           httpGet: { path: /readyz, port: admin }
           periodSeconds: 5
+        lifecycle:
+          preStop:
+            # Keeps serving until all nodes have removed the pod from the Services.
+            sleep: { seconds: 10 }
         securityContext:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
           capabilities: { drop: [ALL] }
         resources: {{- toYaml (default (dict "requests" (dict "cpu" "10m" "memory" "64Mi")) $ca.resources) | nindent 10 }}
+{{- $metadata := dict "name" $name "namespace" $ca.namespace "labels" (include "portcullis.caLabels" . | fromYaml) }}
+{{- include "portcullis.disruptionBudget" (dict "metadata" $metadata "values" (dict "maxUnavailable" 1) "replicas" $ca.replicaCount "selector" $selector) }}
 {{- if .Values.controller.networkPolicy.enabled }}
 ---
 apiVersion: networking.k8s.io/v1

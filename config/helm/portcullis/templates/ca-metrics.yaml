@@ -8,7 +8,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
-  namespace: {{ default .Release.Namespace $metrics.serviceMonitor.namespace }}
+  namespace: {{ default (include "portcullis.namespace" .) $metrics.serviceMonitor.namespace }}
   labels: {{- include "portcullis.caLabels" $ | nindent 4 }}
     {{- with $metrics.serviceMonitor.additionalLabels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
@@ -28,7 +28,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
-  namespace: {{ default .Release.Namespace $metrics.prometheusRule.namespace }}
+  namespace: {{ default (include "portcullis.namespace" .) $metrics.prometheusRule.namespace }}
   labels: {{- include "portcullis.caLabels" $ | nindent 4 }}
     {{- with $metrics.prometheusRule.additionalLabels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec: {{- toYaml (.Files.Get "files/ca-prometheus-rule.yaml" | fromYaml).spec | nindent 2 }}

@@ -3,7 +3,7 @@
 {{- $name := printf "%s-ca" (include "portcullis.fullname" .) }}
 {{- $account := dict "kind" "ServiceAccount" "name" $name "namespace" $ca.namespace }}
 {{- if eq $ca.mode "Gateway" }}
-{{- $account = merge (dict "name" (include "portcullis.serviceAccountName" .) "namespace" .Release.Namespace) $account }}
+{{- $account = merge (dict "name" (include "portcullis.serviceAccountName" .) "namespace" (include "portcullis.namespace" .)) $account }}
 {{- end }}
 {{- $rules := dict }}
 {{- range splitList "\n---\n" (.Files.Get "files/ca-rbac.yaml") }}

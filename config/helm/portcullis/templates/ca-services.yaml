@@ -1,14 +1,6 @@
 {{- if include "portcullis.caMode" . }}
 {{- $ca := .Values.ca }}
 {{- $name := printf "%s-ca" (include "portcullis.fullname" .) }}
-{{- if and $ca.createNamespace (ne $ca.namespace .Release.Namespace) (not (lookup "v1" "Namespace" "" $ca.namespace)) }}
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: {{ $ca.namespace }}
-  # It contains the root of the mesh.
-  annotations: { helm.sh/resource-policy: keep }
-{{- end }}
 {{- if eq $ca.mode "Gateway" }}
 {{- if or $ca.listenedNamespaces $ca.extraArgs .Values.controller.scope.enabled }}
 {{- fail "ca.listenedNamespaces, ca.extraArgs and controller.scope.enabled require ca.mode=Deployment" }}
@@ -18,15 +10,15 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ include "portcullis.namespace" . }}
   labels: {{- include "portcullis.caLabels" $ | nindent 4 }}
 spec:
   selector: {{- include "portcullis.selectorLabels" . | nindent 4 }}
   ports:
-  - { name: tls-citadel, port: 8060, targetPort: ca }
-  - { name: tls-istiod, port: 15012, targetPort: ca }
+  - { name: tls-citadel, port: 8060, targetPort: {{ include "portcullis.target" (list . "ca") }} }
+  - { name: tls-istiod, port: 15012, targetPort: {{ include "portcullis.target" (list . "ca") }} }
   {{- if ($ca.bundleEndpoint).enabled }}
-  - { name: tls-bundle, port: 8061, targetPort: ca-bundle }
+  - { name: tls-bundle, port: 8061, targetPort: {{ include "portcullis.target" (list . "ca-bundle") }} }
   {{- end }}
 {{- end }}
 {{- range $index, $service := $ca.services }}
@@ -40,7 +32,7 @@ metadata:
 spec:
   {{- if eq $ca.mode "Gateway" }}
   type: ExternalName
-  externalName: {{ $name }}.{{ $.Release.Namespace }}.svc.{{ $ca.clusterDomain }}
+  externalName: {{ $name }}.{{ include "portcullis.namespace" $ }}.svc.{{ $ca.clusterDomain }}
   {{- else }}
   selector: {{- include "portcullis.caSelectorLabels" $ | nindent 4 }}
   ports:

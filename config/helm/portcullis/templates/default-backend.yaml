@@ -1,67 +1,111 @@
 {{- with .Values.defaultBackend }}
-{{- if and .enabled (or .image.repository .image.image) }}
+{{- if include "portcullis.hasDefaultBackend" $ }}
 {{- $name := printf "%s-default-backend" (include "portcullis.fullname" $) }}
 {{- $selector := set (include "portcullis.selectorLabels" $ | fromYaml) "app.kubernetes.io/component" "default-backend" }}
-{{- $labels := merge (dict) $selector (include "portcullis.commonLabels" $ | fromYaml) }}
-{{- $image := list (default $.Values.global.image.registry .image.registry) .image.image | compact | join "/" }}
+{{- $labels := include "portcullis.merged" (list (include "portcullis.commonLabels" $ | fromYaml) .labels $selector) | fromYaml }}
+{{- $metadata := dict "name" $name "namespace" (include "portcullis.namespace" $) "labels" $labels }}
+{{- $image := list (default (($.Values.global).image).registry .image.registry) .image.image | compact | join "/" }}
+{{- $account := default dict .serviceAccount }}
+{{- $accountName := $account.name | default (ternary "" $name (not $account.create)) }}
 apiVersion: apps/v1
 kind: Deployment
-metadata:
-  name: {{ $name }}
-  namespace: {{ $.Release.Namespace }}
-  labels: {{- toYaml $labels | nindent 4 }}
+metadata: {{- toYaml $metadata | nindent 2 }}
 spec:
+  {{- if not (.autoscaling).enabled }}
   replicas: {{ .replicaCount }}
+  {{- end }}
+  revisionHistoryLimit: {{ $.Values.revisionHistoryLimit }}
+  {{- include "portcullis.fields" (list . "minReadySeconds") | nindent 2 }}
+  {{- with .updateStrategy }}
+  strategy: {{- toYaml . | nindent 4 }}
+  {{- end }}
   selector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (dict) $labels (default dict .podLabels) | toYaml | nindent 8 }}
-      annotations: {{- toYaml .podAnnotations | nindent 8 }}
+      labels: {{- include "portcullis.merged" (list $labels .podLabels $selector) | nindent 8 }}
+      annotations: {{- include "portcullis.strings" .podAnnotations | nindent 8 }}
     spec:
-      automountServiceAccountToken: false
-      imagePullSecrets: {{- toYaml $.Values.imagePullSecrets | nindent 8 }}
-      {{- $placement := pick . "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" }}
-      {{- include "portcullis.expandYaml" (dict "root" $ "value" $placement) | nindent 6 }}
-      volumes: {{- include "portcullis.expandYaml" (dict "root" $ "value" .extraVolumes) | nindent 8 }}
+      {{- with $accountName }}
+      serviceAccountName: {{ . }}
+      {{- end }}
+      automountServiceAccountToken: {{ default false $account.automountServiceAccountToken }}
+      {{- include "portcullis.fields" (list $.Values "imagePullSecrets") | nindent 6 }}
+      {{- $placement := include "portcullis.fields" (list . "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" "priorityClassName" "runtimeClassName") }}
+      {{- include "portcullis.expand" (dict "root" $ "text" $placement) | nindent 6 }}
+      {{- with .podSecurityContext }}
+      securityContext: {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .extraVolumes }}
+      volumes: {{- include "portcullis.expandYaml" (dict "root" $ "value" .) | nindent 8 }}
+      {{- end }}
       containers:
       - name: default-backend
         image: "{{ default $image .image.repository }}:{{ .image.tag }}{{ with .image.digest }}@{{ . }}{{ end }}"
         imagePullPolicy: {{ .image.pullPolicy }}
-        args:
-        {{- range $flag, $value := .extraArgs }}
-        - {{ list (printf "--%s" $flag) (include "portcullis.text" $value) | compact | join "=" | quote }}
+        {{- with .extraArgs }}
+        args: {{- include "portcullis.extraArgs" . | trim | nindent 8 }}
         {{- end }}
-        env: {{- toYaml .extraEnvs | nindent 10 }}
         ports: [{ name: http, containerPort: {{ .port }} }]
-        readinessProbe:
-          httpGet: { path: /healthz, port: http }
-        resources: {{- toYaml .resources | nindent 10 }}
-        volumeMounts: {{- toYaml .extraVolumeMounts | nindent 10 }}
+        {{- $check := dict "httpGet" (dict "path" "/healthz" "port" "http") }}
+        readinessProbe: {{- merge (dict) $check (default dict .readinessProbe) | toYaml | nindent 10 }}
+        {{- with .livenessProbe }}
+        livenessProbe: {{- merge (dict) $check . | toYaml | nindent 10 }}
+        {{- end }}
+        {{- include "portcullis.fields" (list (dict "env" .extraEnvs "resources" .resources "volumeMounts" .extraVolumeMounts) "env" "resources" "volumeMounts") | nindent 8 }}
+        {{- $context := dict "allowPrivilegeEscalation" false "runAsNonRoot" true "capabilities" (dict "drop" (list "ALL")) "seccompProfile" (dict "type" "RuntimeDefault") }}
+        {{- $stated := pick .image "runAsUser" "runAsGroup" "runAsNonRoot" "allowPrivilegeEscalation" "readOnlyRootFilesystem" "seccompProfile" }}
         securityContext:
-          runAsUser: {{ .image.runAsUser | int64 }}
-          allowPrivilegeEscalation: false
-          runAsNonRoot: true
-          capabilities: { drop: [ALL] }
-          seccompProfile: { type: RuntimeDefault }
+          {{- with .containerSecurityContext }}
+          {{- toYaml . | nindent 10 }}
+          {{- else }}
+          {{- include "portcullis.override" (dict "defaults" $context "value" $stated) | nindent 10 }}
+          {{- end }}
 ---
+{{- $service := default dict .service }}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}
-  namespace: {{ $.Release.Namespace }}
-  labels: {{- toYaml $labels | nindent 4 }}
+  {{- toYaml $metadata | nindent 2 }}
+  {{- with $service.annotations }}
+  annotations: {{- include "portcullis.strings" . | nindent 4 }}
+  {{- end }}
 spec:
+  {{- include "portcullis.serviceFields" $service | nindent 2 }}
   selector: {{- toYaml $selector | nindent 4 }}
-  ports: [{ name: http, port: 80, targetPort: http }]
+  ports: [{ name: http, port: {{ default 80 $service.servicePort }}, targetPort: http }]
+{{- if $account.create }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{- merge (dict "name" $accountName) $metadata | toYaml | nindent 2 }}
+{{- end }}
+{{- $replicas := .replicaCount }}
+{{- if (.autoscaling).enabled }}
+{{- $replicas = .autoscaling.minReplicas }}
+{{- include "portcullis.horizontalAutoscaler" (dict "metadata" $metadata "values" .autoscaling) }}
+{{- end }}
+{{- include "portcullis.disruptionBudget" (dict "metadata" $metadata "values" . "prefersMaximum" true "replicas" $replicas "selector" $selector) }}
+{{- if (.networkPolicy).enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- toYaml $metadata | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {{- toYaml $selector | nindent 6 }}
+  policyTypes: [Ingress, Egress]
+  ingress:
+  - ports: [{ protocol: TCP, port: {{ .port }} }]
+{{- end }}
 {{- range .extraConfigMaps }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ .name }}
-  namespace: {{ $.Release.Namespace }}
-  labels: {{- merge (dict) $labels (default dict .labels) | toYaml | nindent 4 }}
+  namespace: {{ $metadata.namespace }}
+  labels: {{- include "portcullis.merged" (list $labels .labels) | nindent 4 }}
 data: {{- toYaml .data | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -4,40 +4,32 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "portcullis.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ include "portcullis.namespace" . }}
   labels: {{- include "portcullis.labels" . | nindent 4 }}
 spec:
   podSelector:
     matchLabels: {{- include "portcullis.selectorLabels" . | nindent 6 }}
+  {{- if .Values.ingressNginxDefaults }}
+  {{- /* For a namespace that denies all traffic by default. */}}
+  policyTypes: [Ingress, Egress]
+  egress: [{}]
+  {{- else }}
   policyTypes: [Ingress]
+  {{- end }}
   ingress:
   - ports:
-    - { protocol: TCP, port: http }
-    - { protocol: TCP, port: https }
-    {{- if include "portcullis.http3" . }}
-    - { protocol: UDP, port: http3 }
+    {{- range include "portcullis.ports" . | fromYamlArray }}
+    {{- if or (ne .name "admin") (include "portcullis.hasOpenMetrics" $) }}
+    - { protocol: {{ .protocol }}, port: {{ .number }} }
     {{- end }}
-    {{- range $protocol := list "tcp" "udp" }}
-    {{- range $port, $_ := get $.Values $protocol }}
-    - { protocol: {{ upper $protocol }}, port: {{ $port }} }
-    {{- end }}
-    {{- end }}
-    {{- range include "portcullis.gatewayPorts" . | fromYamlArray }}
-    - { protocol: {{ .protocol }}, port: {{ .targetPort }} }
     {{- end }}
     {{- if include "portcullis.hasGatewayServices" . }}
     - { protocol: TCP, port: 20000, endPort: 29999 }
     - { protocol: UDP, port: 20000, endPort: 29999 }
     {{- end }}
-    {{- range $name, $_ := include "portcullis.meshPorts" . | fromYaml }}
-    - { protocol: TCP, port: {{ $name }} }
-    {{- end }}
-    {{- if .Values.controller.admissionWebhooks.enabled }}
-    - { protocol: TCP, port: webhook }
-    {{- end }}
   {{- with $policy.adminFrom }}
   - from: {{- toYaml . | nindent 4 }}
     ports:
-    - { protocol: TCP, port: admin }
+    - { protocol: TCP, port: {{ include "portcullis.target" (list $ "admin") }} }
   {{- end }}
 {{- end }}

@@ -1,17 +1,8 @@
 {{- $controller := .Values.controller }}
 {{- if eq $controller.kind "Deployment" }}
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: {{ include "portcullis.fullname" . }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "portcullis.labels" . | nindent 4 }}
-spec:
-  {{- if $controller.minAvailable }}
-  minAvailable: {{ $controller.minAvailable }}
-  {{- else }}
-  maxUnavailable: {{ $controller.maxUnavailable }}
-  {{- end }}
-  selector:
-    matchLabels: {{- include "portcullis.selectorLabels" . | nindent 6 }}
+{{- $metadata := include "portcullis.metadata" . | fromYaml }}
+{{- with $controller.annotations }}{{ $_ := set $metadata "annotations" (include "portcullis.strings" . | fromYaml) }}{{ end }}
+{{- /* Of the two limits, the one without a default is the one that the values state. */}}
+{{- include "portcullis.disruptionBudget" (dict "metadata" $metadata "values" $controller "prefersMaximum" .Values.ingressNginxDefaults
+  "replicas" (include "portcullis.replicas" .) "selector" (include "portcullis.selectorLabels" . | fromYaml)) }}
 {{- end }}

@@ -1,105 +1,77 @@
+{{- $controller := .Values.controller }}
+{{- $name := include "portcullis.fullname" . }}
 {{- if .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "portcullis.serviceAccountName" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ include "portcullis.namespace" . }}
   labels: {{- include "portcullis.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  annotations: {{- include "portcullis.strings" . | nindent 4 }}
   {{- end }}
 automountServiceAccountToken: {{ .Values.serviceAccount.automountServiceAccountToken }}
 {{- end }}
 {{- if .Values.rbac.create }}
+{{- $own := include "portcullis.rules" (dict "root" . "kind" "Role") | fromYamlArray }}
+{{- include "portcullis.grant" (dict "root" . "name" $name "namespace" (include "portcullis.namespace" .) "rules" $own) }}
+{{- $rules := include "portcullis.rules" (dict "root" . "kind" "ClusterRole") | fromYamlArray }}
+{{- if not $controller.scope.enabled }}
+{{- include "portcullis.grant" (dict "root" . "name" $name "rules" $rules) }}
+{{- else }}
+
+{{- if include "portcullis.hasOnlyRoles" . }}
+{{- /* An installer can grant only the permissions that it has. */}}
+{{- $namespaced := list }}
+{{- range $rules }}
+{{- $resources := without .resources "ingressclasses" "namespaces" "nodes" "clustertrustbundles" "validatingwebhookconfigurations" }}
+{{- if and $resources (not (has (first .apiGroups) (list "gateway.networking.k8s.io" "security.istio.io"))) }}
+{{- $namespaced = append $namespaced (set . "resources" $resources) }}
+{{- end }}
+{{- end }}
+{{- include "portcullis.grant" (dict "root" . "name" (print $name "-watch") "namespace" (include "portcullis.scope" .) "rules" $namespaced) }}
+{{- else }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ include "portcullis.fullname" . }}
+  name: {{ $name }}
   labels: {{- include "portcullis.labels" . | nindent 4 }}
-rules: {{- include "portcullis.rules" (dict "root" . "kind" "ClusterRole") }}
+rules: {{- toYaml $rules | nindent 0 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
-{{- if .Values.controller.scope.enabled }}
 kind: RoleBinding
 metadata:
-  name: {{ include "portcullis.fullname" . }}-scope
+  name: {{ $name }}-scope
   namespace: {{ include "portcullis.scope" . }}
-{{- else }}
-kind: ClusterRoleBinding
-metadata:
-  name: {{ include "portcullis.fullname" . }}
-{{- end }}
   labels: {{- include "portcullis.labels" . | nindent 4 }}
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ include "portcullis.fullname" . }} }
-subjects:
-- { kind: ServiceAccount, name: {{ include "portcullis.serviceAccountName" . }}, namespace: {{ .Release.Namespace }} }
-{{- if .Values.controller.scope.enabled }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }} }
+subjects: [{{ include "portcullis.subject" . }}]
+{{- end }}
+
 {{- /* A RoleBinding does not cover cluster-scoped resources. */}}
 {{- $cluster := list }}
-{{- if .Values.controller.admissionWebhooks.enabled }}{{ $cluster = append $cluster "validatingwebhookconfigurations" }}{{ end }}
-{{- if or (not .Values.controller.publishService.enabled) .Values.controller.enableTopologyAwareRouting }}{{ $cluster = append $cluster "nodes" }}{{ end }}
-{{- if $cluster }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: {{ include "portcullis.fullname" . }}-cluster
-  labels: {{- include "portcullis.labels" . | nindent 4 }}
-rules: {{- include "portcullis.rules" (dict "root" . "kind" "ClusterRole" "resources" $cluster) }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata:
-  name: {{ include "portcullis.fullname" . }}-cluster
-  labels: {{- include "portcullis.labels" . | nindent 4 }}
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ include "portcullis.fullname" . }}-cluster }
-subjects:
-- { kind: ServiceAccount, name: {{ include "portcullis.serviceAccountName" . }}, namespace: {{ .Release.Namespace }} }
-{{- end }}
-{{- with .Values.controller.publishService }}
-{{- if and .enabled .pathOverride }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: {{ include "portcullis.fullname" $ }}-publish
-  namespace: {{ first (splitList "/" .pathOverride) }}
-  labels: {{- include "portcullis.labels" $ | nindent 4 }}
-rules:
-- apiGroups: [""]
-  resources: [services]
-  resourceNames: [{{ last (splitList "/" .pathOverride) }}]
-  verbs: [get]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: {{ include "portcullis.fullname" $ }}-publish
-  namespace: {{ first (splitList "/" .pathOverride) }}
-  labels: {{- include "portcullis.labels" $ | nindent 4 }}
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "portcullis.fullname" $ }}-publish }
-subjects:
-- { kind: ServiceAccount, name: {{ include "portcullis.serviceAccountName" $ }}, namespace: {{ $.Release.Namespace }} }
+{{- $published := include "portcullis.setting" (list . "publish-service") | default (include "portcullis.publishService" .) }}
+{{- $needsNodes := or $controller.enableTopologyAwareRouting (not (or $published (include "portcullis.setting" (list . "publish-status-address")))) }}
+{{- range $rules }}
+{{- if or (and $needsNodes (has "nodes" .resources)) (and $controller.admissionWebhooks.enabled (has "validatingwebhookconfigurations" .resources)) }}
+{{- $cluster = append $cluster . }}
 {{- end }}
 {{- end }}
+{{- if and .Values.ingressNginxDefaults (not .Values.rbac.scope) }}
+{{- $cluster = append $cluster (dict "apiGroups" (list "networking.k8s.io") "resources" (list "ingressclasses") "verbs" (list "list" "watch")) }}
 {{- end }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: {{ include "portcullis.fullname" . }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "portcullis.labels" . | nindent 4 }}
-rules: {{- include "portcullis.rules" (dict "root" . "kind" "Role") }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: {{ include "portcullis.fullname" . }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "portcullis.labels" . | nindent 4 }}
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "portcullis.fullname" . }} }
-subjects:
-- { kind: ServiceAccount, name: {{ include "portcullis.serviceAccountName" . }}, namespace: {{ .Release.Namespace }} }
+{{- with $cluster }}
+{{- include "portcullis.grant" (dict "root" $ "name" (print $name "-cluster") "rules" .) }}
+{{- end }}
+
+{{- if and $published (ne $published (printf "%s/%s" (include "portcullis.namespace" .) (include "portcullis.publishedService" .))) }}
+{{- $service := replace "$(POD_NAMESPACE)" (include "portcullis.namespace" .) $published | splitList "/" }}
+{{- $rule := dict "apiGroups" (list "") "resources" (list "services") "resourceNames" (rest $service) "verbs" (list "get") }}
+{{- include "portcullis.grant" (dict "root" . "name" (print $name "-publish") "namespace" (first $service) "rules" (list $rule)) }}
+{{- end }}
+{{- range $namespace, $references := include "portcullis.referenceRules" . | fromYaml }}
+{{- include "portcullis.grant" (dict "root" $ "name" (print $name "-references") "namespace" $namespace "rules" $references) }}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -5,14 +5,14 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ include "portcullis.namespace" . }}
   labels: {{- include "portcullis.commonLabels" . | nindent 4 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ include "portcullis.namespace" . }}
   labels: {{- include "portcullis.commonLabels" . | nindent 4 }}
 rules:
 - apiGroups: [""]
@@ -27,17 +27,17 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ include "portcullis.namespace" . }}
   labels: {{- include "portcullis.commonLabels" . | nindent 4 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
 subjects:
-- { kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }} }
+- { kind: ServiceAccount, name: {{ $name }}, namespace: {{ include "portcullis.namespace" . }} }
 ---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ include "portcullis.namespace" . }}
   labels: {{- include "portcullis.commonLabels" . | nindent 4 }}
 spec:
   schedule: {{ $tickets.schedule | quote }}
@@ -64,7 +64,7 @@ spec:
             args:
             - tickets
             - rotate
-            - --secret={{ .Release.Namespace }}/{{ $name }}
+            - --secret={{ include "portcullis.namespace" . }}/{{ $name }}
             - --keep={{ $tickets.keep }}
             resources:
               requests: { cpu: 10m, memory: 32Mi }

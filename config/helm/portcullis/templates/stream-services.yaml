@@ -3,9 +3,12 @@
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata:
+meta  {{- with (get $.Values.controller $protocol | default dict).annotations }}
+  annotations: {{- include "portcullis.strings" . | nindent 4 }}
+  {{- end }}
+data:
   name: {{ include "portcullis.fullname" $ }}-{{ $protocol }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ include "portcullis.namespace" $ }}
   labels: {{- include "portcullis.labels" $ | nindent 4 }}
 data: {{- include "portcullis.expandStrings" (dict "root" $ "value" .) | trim | nindent 2 }}
 {{- end }}
