@@ -79,8 +79,8 @@ spec:
         imagePullPolicy: {{ $controller.image.pullPolicy }}
         args:
         - serve
-        {{- range include "portcullis.flags" . | splitList "\n" }}
-        - {{ toYaml . }}
+        {{- range include "portcullis.flags" . | splitList "\n" | compact }}
+        - {{ ternary (quote .) . (regexMatch " |:$" .) }}
         {{- end }}
         {{- $inFlags := list "http-port" "https-port" "admin-port" "healthz-port" "admin-bind-address" "healthz-host" }}
         {{- $extraArgs := deepCopy (default dict $controller.extraArgs) }}
