@@ -23,6 +23,7 @@ pub const DPKG: System = System::Debian("dpkg-deb", "dpkg");
 pub const GIT: System = System::Debian("git", "git");
 pub const GO: System = System::Other("go", "install Go 1.26 (Debian package golang, or https://go.dev/dl)");
 pub const IP: System = System::Debian("ip", "iproute2");
+pub const IPTABLES: System = System::Debian("iptables", "iptables");
 pub const JAVA: System = System::Debian("javac", "default-jdk-headless");
 pub const JQ: System = System::Debian("jq", "jq");
 pub const KNOT: System = System::Debian("knotd", "knot");
@@ -36,6 +37,7 @@ pub const PYTHON: System = System::Debian("python3", "python3 python3-venv");
 pub const REDIS: System = System::Debian("redis-server", "redis-server");
 pub const ROOT: System = System::Root;
 pub const SHELLCHECK: System = System::Debian("shellcheck", "shellcheck");
+pub const STRIP: System = System::Debian("strip", "binutils");
 pub const VALGRIND: System = System::Debian("valgrind", "valgrind");
 
 impl System {
@@ -67,6 +69,7 @@ pub const CONFORMANCE_SUITE: Tool = Tool { script: "e2e/gatewayapi/build.sh", re
 pub const CONTROL_PLANE: Tool = Tool { script: "e2e/tools/controlplane/build.sh", requires: GO };
 pub const H2SPEC: Tool = Tool { script: "e2e/tools/h2spec/build.sh", requires: GO };
 pub const HELM: Tool = Tool { script: "e2e/tools/helm/build.sh", requires: GO };
+pub const KUBERNETES_NODE: Tool = Tool { script: "e2e/tools/node/build.sh", requires: MICROMAMBA };
 pub const NGINX: Tool = Tool { script: "e2e/tools/nginx/build.sh", requires: APT };
 pub const OAUTH2_PROXY: Tool = Tool { script: "e2e/tools/oauth2-proxy/build.sh", requires: GO };
 pub const PEBBLE: Tool = Tool { script: "e2e/tools/pebble/build.sh", requires: GO };

@@ -98,6 +98,7 @@ fn ci() -> Plan {
         .then(test::left_out_by_cargo_test())
         .then(e2e::apps())
         .then(e2e::gateway_api())
+        .then(e2e::node())
         .then(e2e::package())
         .then(bench::instructions())
         .meanwhile(bench::BUILD_FOR_COUNTING)

@@ -2,7 +2,9 @@
 
 use crate::menu::Menu;
 use crate::plan::Plan;
-use crate::requirements::{APPS, CONTROL_PLANE, H2SPEC, HELM, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON, VAULT};
+use crate::requirements::{
+    APPS, CONTROL_PLANE, H2SPEC, HELM, KUBERNETES_NODE, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON, VAULT,
+};
 
 pub fn menu() -> Menu {
     let tool = |tool| Plan::default().tools(&[tool]);
@@ -26,6 +28,7 @@ pub fn menu() -> Menu {
         .choice("h2spec", "the conformance suite of HTTP/2", tool(H2SPEC))
         .choice("helm", "Helm", tool(HELM))
         .choice("nginx", "nginx from Debian testing", tool(NGINX))
+        .choice("node", "Kubernetes, containerd and the backend of `e2e node`", tool(KUBERNETES_NODE))
         .choice("oauth2-proxy", "oauth2-proxy", tool(OAUTH2_PROXY))
         .choice("pebble", "the ACME test server", tool(PEBBLE))
         .choice("vault", "Vault, as a second ACME CA", tool(VAULT))

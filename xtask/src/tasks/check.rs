@@ -29,5 +29,10 @@ pub fn menu() -> Menu {
             Plan::requiring(&[GO, PYTHON, NODE, NPM, JAVA]).line("tests/clients/lint.sh"),
         )
         .choice("apps", "the suite of real applications", Plan::requiring(&[PYTHON]).line("e2e/apps/lint.sh"))
+        .choice(
+            "node",
+            "the suite on a Kubernetes node",
+            Plan::requiring(&[GO, PYTHON]).line("e2e/node/lint.sh"),
+        )
         .choice("bench", "the benchmark harness", Plan::requiring(&[PYTHON]).line("bench/lint.sh"))
 }

@@ -3,8 +3,8 @@
 use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
-    APPS, CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DNSMASQ, DPKG, GIT, IP, JQ, NGINX, OPENSSL, PODMAN, PYTHON,
-    ROOT,
+    APPS, CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DNSMASQ, DPKG, GIT, GO, HELM, IP, IPTABLES, JQ,
+    KUBERNETES_NODE, NGINX, OPENSSL, PODMAN, PYTHON, ROOT, STRIP,
 };
 
 pub fn menu() -> Menu {
@@ -22,6 +22,7 @@ pub fn menu() -> Menu {
             build.clone().then(gateway_api()),
         )
         .choice("image", "the container image, run as in Kubernetes; $IMAGE selects an existing one", image)
+        .open_choice("node", "the chart as pods on a Kubernetes node", build.clone().then(node()))
         .choice("package", "the contents of the Debian package", build.then(package()))
         .open_choice("controlplane", "run an API server for manual tests, until Ctrl-C", control_plane)
 }
@@ -36,6 +37,13 @@ pub fn gateway_api() -> Plan {
     Plan::requiring(&[ROOT, IP, CURL, OPENSSL, PYTHON])
         .tools(&[CONTROL_PLANE, CONFORMANCE_SUITE])
         .line("e2e/gatewayapi/run.sh")
+}
+
+/// Tests the debug build that exists.
+pub fn node() -> Plan {
+    Plan::requiring(&[ROOT, GO, IP, IPTABLES, CURL, OPENSSL, PYTHON, STRIP])
+        .tools(&[KUBERNETES_NODE, HELM])
+        .line("e2e/node/run.sh")
 }
 
 /// Packs the debug build that exists.

@@ -1,0 +1,1 @@
+"""Helpers for tests that run on the node of init.sh."""
