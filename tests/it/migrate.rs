@@ -234,10 +234,12 @@ fn line_ends_do_not_change_the_report() {
 
 #[test]
 fn reads_chart_values() {
-    let old =
-        "controller: { keda: { enabled: true }, image: { tag: v1 }, resources: { limits: { cpu: 1.5 } } }";
+    let old = "controller: { extraModules: [a], keda: { enabled: true }, image: { tag: v1 }, resources: { limits: { cpu: 1.5 } } }";
     let (code, settings, values) = migrate_installation("", old);
-    assert_eq!((code, settings), (Some(0), vec!["controller.keda".into(), "controller.image".into()]));
+    assert_eq!(
+        (code, settings),
+        (Some(0), vec!["controller.extraModules".into(), "controller.image".into()])
+    );
     assert_eq!(values["controller"]["resources"]["limits"]["cpu"], 1.5);
     assert_eq!(values["controller"]["image"], Value::Null);
 

@@ -21,7 +21,8 @@ fn names_and_addresses_are_left_out_and_named() {
         "podLabels": {"app": "ingress-nginx", "team": "edge"},
     }));
     let kept = json!({"service.beta.kubernetes.io/azure-load-balancer-internal": "true"});
-    assert_eq!(controller["service"], json!({"annotations": kept, "internal": {"annotations": kept}}));
+    let service = &controller["service"];
+    assert_eq!([&service["annotations"], &service["internal"]["annotations"]], [&kept; 2]);
     assert_eq!(controller["podLabels"], json!({"team": "edge"}));
     assert_eq!(
         settings,
@@ -67,5 +68,46 @@ fn hooks_are_named_if_they_need_a_shell_for_more_than_waiting() {
     ] {
         let (settings, _) = written(json!({"lifecycle": {"preStop": {"exec": {"command": command}}}}));
         assert_eq!(settings == ["controller.lifecycle.preStop"], is_named, "{command}");
+    }
+}
+
+#[test]
+fn addresses_of_the_node_are_left_out_and_the_user_is_kept() {
+    let (settings, controller) = written(json!({
+        "hostNetwork": true, "healthCheckHost": "127.0.0.1", "livenessProbe": {"httpGet": {"host": "127.0.0.1"}},
+        "service": {"healthCheckNodePort": 30000}, "metrics": {"service": {"nodePort": 30001}},
+        "image": {"runAsUser": null},
+    }));
+    assert_eq!(settings.len(), 5, "{settings:?}");
+    assert!(!["127.0.0.1", "3000"].iter().any(|it| controller.to_string().contains(it)), "{controller}");
+    assert_eq!(controller["image"], json!({"runAsUser": null}));
+}
+
+#[test]
+fn the_defaults_of_ingress_nginx_are_written_unless_the_values_replace_them() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/config/helm/portcullis/ingress-nginx.yaml");
+    let mut defaults: Value = serde_saphyr::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+    defaults["controller"]["admissionWebhooks"].as_object_mut().unwrap().remove("failurePolicy");
+    let (_, _, values) = migrate_installation("", "{}");
+    assert_eq!(values["ingressNginxDefaults"], true);
+    for (key, default) in defaults["controller"].as_object().unwrap() {
+        assert!(key == "ingressClassResource" || values["controller"][key] == *default, "{key}: {values}");
+    }
+    let (_, controller) = written(json!({"service": {"externalTrafficPolicy": "Local"}, "resources": null}));
+    assert_eq!(controller["service"]["externalTrafficPolicy"], "Local");
+    assert_eq!(controller.get("resources"), Some(&Value::Null));
+}
+
+#[test]
+fn the_layout_for_a_load_balancer_that_terminates_tls_is_kept() {
+    let layout = json!({
+        "containerPort": {"http": 80, "https": 80, "redirect": 2080},
+        "config": {"http-snippet": "server { listen 2080; return 308 https://$host$request_uri; }"},
+        "service": {"targetPorts": {"http": "redirect", "https": "http"}},
+    });
+    let (settings, controller) = written(layout.clone());
+    assert_eq!(settings, [""; 0]);
+    for path in ["/containerPort", "/config", "/service/targetPorts"] {
+        assert_eq!(controller.pointer(path), layout.pointer(path));
     }
 }

@@ -27,6 +27,29 @@ const FLAGS: [(&str, &str); 5] = [
     ("controller.scope.namespaceSelector", "watch-namespace-selector"),
 ];
 
+/// The defaults of the chart of ingress-nginx that differ from ours, as in the chart's `ingress-nginx.yaml`. The webhook
+/// keeps our failure policy, so that a trial installation cannot block changes of Ingresses.
+fn defaults() -> Value {
+    json!({
+        "ingressNginxDefaults": true,
+        "controller": {
+            "replicaCount": "", "minAvailable": 1, "maxUnavailable": "", "terminationGracePeriodSeconds": 300,
+            "resources": {"requests": {"memory": "90Mi"}},
+            "autoscaling": {
+                "minReplicas": 1, "maxReplicas": 11,
+                "targetCPUUtilizationPercentage": 50, "targetMemoryUtilizationPercentage": 50,
+                "behavior": {"scaleDown": {"stabilizationWindowSeconds": 300}},
+            },
+            "service": {
+                "externalTrafficPolicy": "", "ipFamilyPolicy": "", "appProtocol": true,
+                "internal": {"appProtocol": true},
+            },
+            "networkPolicy": {"adminFrom": []},
+            "admissionWebhooks": {"port": 8443},
+        },
+    })
+}
+
 /// Programs of hooks that the image does not have. The chart has the same list.
 const FOREIGN_PROGRAMS: [&str; 7] = ["ash", "bash", "dumb-init", "nginx", "sh", "sleep", "wait-shutdown"];
 
@@ -52,14 +75,18 @@ const NOT_COPIED: [&str; 14] = [
 pub(super) struct Values(Value);
 
 impl Values {
+    /// Reads the values, and adds the defaults that they rely on.
     pub fn read(file: &Path) -> anyhow::Result<Self> {
         let context = || format!("cannot read the chart values in {}", file.display());
         let text = text::read_to_string(file).with_context(context)?;
-        let Some(document) = documents(&text).next() else { return Ok(Self::default()) };
+        let Some(document) = documents(&text).next() else { return Ok(Self(defaults())) };
         // This parser never quotes the file in its errors, but does not keep decimal numbers.
         document.content.with_context(context)?;
         match serde_saphyr::from_str_with_options(&text, Expansion::default().options(text.as_bytes())) {
-            Ok(values @ Value::Object(_)) => Ok(Self(values)),
+            Ok(mut values @ Value::Object(_)) => {
+                add_missing(&mut values, defaults());
+                Ok(Self(values))
+            }
             _ => bail!("{}: expected one YAML mapping, as from `helm get values --output yaml`", context()),
         }
     }
@@ -190,6 +217,17 @@ impl Values {
             && let Some(Value::Object(parent)) = keys.try_fold(&mut self.0, |value, key| value.get_mut(key))
         {
             parent.remove(last);
+        }
+    }
+}
+
+/// `null` counts as a value, because it removes a default in Helm.
+fn add_missing(values: &mut Value, defaults: Value) {
+    let (Value::Object(values), Value::Object(defaults)) = (values, defaults) else { return };
+    for (key, default) in defaults {
+        match values.get_mut(&key) {
+            Some(value) => add_missing(value, default),
+            None => drop(values.insert(key, default)),
         }
     }
 }

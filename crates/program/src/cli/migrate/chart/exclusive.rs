@@ -10,22 +10,42 @@ use super::{Values, is_set};
 use crate::cli::migrate::controller::{difference, string};
 
 /// Values that refer to the image of ingress-nginx, or to something that only one installation can have.
-const EXCLUSIVE: [&str; 15] = [
+const EXCLUSIVE: [&str; 12] = [
     "nameOverride",
     "fullnameOverride",
+    "namespaceOverride",
     "controller.image",
     "controller.electionID",
     "controller.hostNetwork",
     "controller.hostPort",
+    // Addresses of the node, at which the kubelet would not reach a pod without `hostNetwork`.
+    "controller.healthCheckHost",
+    "controller.startupProbe.httpGet.host",
+    "controller.livenessProbe.httpGet.host",
+    "controller.readinessProbe.httpGet.host",
     "controller.publishService.pathOverride",
-    "controller.service.clusterIP",
-    "controller.service.externalIPs",
-    "controller.service.loadBalancerIP",
-    "controller.service.nodePorts",
-    "controller.service.internal.clusterIP",
-    "controller.service.internal.externalIPs",
-    "controller.service.internal.loadBalancerIP",
-    "controller.service.internal.nodePorts",
+];
+
+/// Fields of `controller.image` that apply to any image.
+const OF_ANY_IMAGE: [&str; 3] = ["runAsUser", "runAsGroup", "seccompProfile"];
+
+const SERVICES: [&str; 5] = [
+    "controller.service",
+    "controller.service.internal",
+    "controller.metrics.service",
+    "controller.admissionWebhooks.service",
+    "defaultBackend.service",
+];
+
+/// Fields of a Service that only one Service can have.
+const ADDRESSES: [&str; 7] = [
+    "clusterIP",
+    "clusterIPs",
+    "externalIPs",
+    "loadBalancerIP",
+    "nodePort",
+    "nodePorts",
+    "healthCheckNodePort",
 ];
 
 const ANNOTATIONS: [&str; 4] = [
@@ -55,11 +75,18 @@ impl Values {
             let message = format!("{why}, so --write-values leaves it out");
             found.push(difference(field, "ExclusiveValue", message));
         };
-        for path in EXCLUSIVE {
-            if is_set(self.get(path)) {
-                left_out(path.into(), "belongs to the installation of ingress-nginx");
+        let image = self.get_mut("controller.image").and_then(Value::as_object_mut);
+        let kept = image.map(|image| OF_ANY_IMAGE.map(|field| image.remove_entry(field)));
+        let addresses =
+            SERVICES.iter().flat_map(|service| ADDRESSES.map(|field| format!("{service}.{field}")));
+        for path in EXCLUSIVE.map(String::from).into_iter().chain(addresses) {
+            if is_set(self.get(&path)) {
+                left_out(path.clone(), "belongs to the installation of ingress-nginx");
             }
-            self.remove(path);
+            self.remove(&path);
+        }
+        for (field, value) in kept.into_iter().flatten().flatten() {
+            self.set(&format!("controller.image.{field}"), value);
         }
         for path in ANNOTATIONS {
             let of_pods = path.ends_with("podAnnotations");
@@ -71,8 +98,10 @@ impl Values {
             }
         }
         let identifies = |key: &str, value: &str| SELECTOR_LABELS.contains(&key) || value.contains("nginx");
-        for field in self.remove_entries("controller.podLabels", identifies) {
-            left_out(field, "would let a Service of ingress-nginx select the new pods");
+        for path in ["commonLabels", "controller.labels", "controller.podLabels"] {
+            for field in self.remove_entries(path, identifies) {
+                left_out(field, "would let a Service of ingress-nginx select the new pods");
+            }
         }
         found
     }
