@@ -14,6 +14,9 @@ use serde_json::Value;
 
 use super::control_plane::GOGC;
 
+mod bare_metal;
+mod effects;
+mod history;
 mod pods;
 mod releases;
 
@@ -49,6 +52,42 @@ fn succeeded(output: Output, values: &str) -> String {
 
 pub fn rendered(helm: &Path, values: &str) -> String {
     succeeded(run(helm, &["template"], false, values), values)
+}
+
+/// The objects for a values file of ingress-nginx.
+struct Objects(Vec<Value>);
+
+impl Objects {
+    fn of(values: &str) -> Self {
+        Self::parse(&succeeded(run(&helm(), &["template", "--kube-version=1.33.0"], true, values), values))
+    }
+
+    fn parse(manifests: &str) -> Self {
+        Self(serde_saphyr::from_multiple(manifests).unwrap())
+    }
+
+    /// The value at `KIND/NAME/POINTER`, or null. `pod` and `container` stand for those of the gateway.
+    fn at(&self, path: &str) -> &Value {
+        let workload = ["DaemonSet", "Deployment"].map(|kind| format!("{kind}/portcullis"));
+        let of_workload = |pointer: String| {
+            let mut found = workload.iter().map(|it| self.at(&format!("{it}/spec/template/spec{pointer}")));
+            found.find(|it| !it.is_null()).unwrap_or(&Value::Null)
+        };
+        if let Some(pointer) = path.strip_prefix("pod") {
+            return of_workload(pointer.into());
+        } else if let Some(pointer) = path.strip_prefix("container") {
+            return of_workload(format!("/containers/0{pointer}"));
+        }
+        let mut parts = path.splitn(3, '/');
+        let (kind, name) = (parts.next().unwrap(), parts.next().unwrap());
+        let pointer = parts.next().map(|it| format!("/{it}")).unwrap_or_default();
+        let object = self.0.iter().find(|it| it["kind"] == kind && it["metadata"]["name"] == name);
+        object.and_then(|it| it.pointer(&pointer)).unwrap_or(&Value::Null)
+    }
+
+    fn has_flag(&self, flag: &str) -> bool {
+        self.at("container/args").as_array().unwrap().contains(&flag.into())
+    }
 }
 
 /// Installs or upgrades the release in a cluster, and returns the output with the notes.
@@ -140,6 +179,16 @@ fn values_without_an_effect_are_named_after_the_installation() {
                 "controller.service.internal.annotations is empty: add the annotation of your cloud for internal load balancers",
             ],
         ),
+        (
+            "controller: { resources: { limits: { memory: 1Gi } }, nodeSelector: { pool: edge }, \
+             containerPort: { redirect: 2080 }, livenessProbe: { httpGet: { host: localhost } }, \
+             autoscaling: { behavior: { scaleUp: {} } }, customTemplate: { configMapName: '' } }",
+            &[],
+        ),
+        (
+            "controller: { extraModules: [a] }",
+            &["controller.extraModules is not supported: there are no modules of nginx"],
+        ),
         ("controller: { allowSnippetAnnotations: true, image: { chroot: false }, podLabels: { a: b } }", &[]),
     ] {
         assert_eq!(notes(&helm, false, values), expected, "{values}");
@@ -222,7 +271,8 @@ fn the_notes_name_what_keeps_a_pod_certificate_from_the_gateway() {
 #[ignore = "requires Helm: cargo xtask test cluster"]
 fn renders_without_newer_defaults() {
     let helm = helm();
-    let values = "{ca: null, mesh: null, defaultBackend: null, \
-                  controller: {service: {targetPorts: null, external: null, internal: null}, gatewayClassResource: null, scope: {enabled: true}}}";
+    let values = "{ca: null, mesh: null, defaultBackend: null, tcp: {53: a/b:53}, \
+                  controller: {keda: null, tcp: null, containerName: null, metrics: {enabled: true, portName: null}, \
+                  admissionWebhooks: {enabled: true, service: null}, service: {targetPorts: null, external: null, internal: null}, gatewayClassResource: null, scope: {enabled: true}}}";
     assert!(rendered(&helm, values).contains("targetPort: https"));
 }

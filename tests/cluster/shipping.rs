@@ -7,11 +7,12 @@ use std::process::Command;
 use portcullis::testing::{eventually, ports};
 use serde_json::Value;
 
+use super::certificates::Authority;
 use super::chart::{deployed, helm, rendered};
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
 use super::rights::{expect_denied, kubeconfig_of};
-use super::secrets::ingress;
+use super::secrets::{create_secret, ingress};
 use super::status::expect_addresses;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -40,7 +41,7 @@ spec:
 }
 
 /// Only for dry runs, which require the namespace `portcullis` and all kinds.
-fn shared_plane() -> &'static ControlPlane {
+pub fn shared_plane() -> &'static ControlPlane {
     let plane = ControlPlane::shared();
     plane.apply(NAMESPACE);
     for kind in ["ServiceMonitor", "PrometheusRule"] {
@@ -247,6 +248,8 @@ fn the_chart_is_accepted_with_the_values_of_ingress_nginx() {
     for job in of_kind(&all, "CronJob") {
         expect_restricted(plane, &job["spec"]["jobTemplate"]["spec"]["template"]);
     }
+    let with_ca = rendered(&helm, "ca: { enabled: true, namespace: default }");
+    expect_restricted(plane, &of_kind(&dry_run(plane, &with_ca), "Job")[0]["spec"]["template"]);
     let data = &named(&all, "ConfigMap", "portcullis")["data"];
     assert_eq!(data["hsts-max-age"], "63072000");
     assert_eq!(data["ssl-session-ticket-secret"], "portcullis/portcullis-session-tickets");
@@ -324,10 +327,7 @@ fn a_gateway_runs_with_the_arguments_and_rights_of_the_chart() {
     let (helm, plane) = (helm(), private_plane());
     plane.namespace("only");
     let everywhere = ("{ enabled: false }", &[][..]);
-    let one_namespace = (
-        "{ enabled: true, namespace: only }",
-        &["clustertrustbundles", "gatewayclasses", "ingressclasses", "namespaces"][..],
-    );
+    let one_namespace = ("{ enabled: true, namespace: only }", &["ingressclasses", "namespaces"][..]);
     for (scope, unwatched) in [everywhere, one_namespace] {
         let ports @ [http, https, admin] = ports::free();
         let values = format!(
@@ -381,7 +381,7 @@ fn webhook_and_status_work_in_a_single_namespace() {
     plane.kubectl_apply(&manifest).unwrap();
     let deployment = dry_run(&plane, &manifest);
     let deployment = named(&deployment, "Deployment", "portcullis");
-    let unwatched = ["clustertrustbundles", "gatewayclasses", "ingressclasses", "namespaces"];
+    let unwatched = ["ingressclasses", "namespaces"];
     let _gateway = run_as_shipped(&plane, deployment, [http, https, admin], &unwatched);
     eventually("no caBundle", || {
         !plane
@@ -389,4 +389,29 @@ fn webhook_and_status_work_in_a_single_namespace() {
             .is_empty()
     });
     expect_addresses(&plane, "only", "web", "203.0.113.30");
+}
+
+#[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
+fn a_single_namespace_can_use_the_objects_that_settings_name() {
+    let (helm, plane) = (helm(), private_plane());
+    plane.namespace("only");
+    plane.namespace("shared");
+    let pair = Authority::new().issue("default.example.com");
+    create_secret(&plane, "shared", "wildcard", &pair);
+    plane.apply("{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shared, name: headers}}");
+    let ports @ [http, https, admin] = ports::free();
+    let values = format!(
+        "{{ ingressNginxDefaults: true, controller: {{ containerPort: {{ http: {http}, https: {https} }}, \
+         metrics: {{ port: {admin} }}, scope: {{ enabled: true, namespace: only }}, \
+         extraArgs: {{ default-ssl-certificate: shared/wildcard }}, config: {{ add-headers: shared/headers }} }} }}"
+    );
+    let manifest = rendered(&helm, &values);
+    plane.kubectl_apply(&manifest).unwrap();
+    let objects = dry_run(&plane, &manifest);
+    let gateway = run_as_shipped(&plane, named(&objects, "Deployment", "portcullis"), ports, &["namespaces"]);
+    assert_eq!(gateway.reasons("shared", "wildcard"), [""; 0]);
+    let other =
+        serde_json::json!({ "verb": "list", "resource": "secrets", "namespace": "shared", "name": "other" });
+    expect_denied(&plane, "portcullis", other);
 }

@@ -57,7 +57,7 @@ controller:
       http: 80
       https: 443
   dnsPolicy: ClusterFirst
-  # Address of the admin port, and default host of the probes. Default: all addresses.
+  # With hostNetwork, the address of the admin port and the default host of the probes. Default: all addresses.
   healthCheckHost: ""
 
   # Settings: see docs/settings.md. ConfigMap keys of ingress-nginx with the same meaning have the same name.
@@ -382,7 +382,8 @@ defaultBackend:
   podAnnotations: {}
   podLabels: {}
   resources: {}
-  nodeSelector: {}
+  nodeSelector:
+    kubernetes.io/os: linux
   tolerations: []
   affinity: {}
   topologySpreadConstraints: []

@@ -4,7 +4,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use portcullis::testing::{eventually, ports};
 use serde_json::Value;
@@ -15,6 +15,7 @@ use crate::control_plane::GOGC;
 use crate::rights::kubeconfig_of;
 
 const CONFIG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/config");
+const NAMESPACE_JOB: &str = "portcullis-ca-namespace";
 
 /// Container and kubeconfig.
 pub(super) fn deployment(plane: &ControlPlane, namespace: &str, name: &str) -> (Value, PathBuf) {
@@ -76,6 +77,22 @@ fn expect_errors(gateway: &Gateway, expected: &[&str]) {
     });
 }
 
+fn expect_rollouts_without_refusals(objects: &[Value]) {
+    let [deployment, budget] =
+        ["Deployment", "PodDisruptionBudget"].map(|kind| {
+            &objects
+                .iter()
+                .find(|it| it["kind"] == kind && it["metadata"]["name"] == "portcullis-ca")
+                .unwrap()["spec"]
+        });
+    assert_eq!(deployment["strategy"]["rollingUpdate"]["maxUnavailable"], 0);
+    assert_eq!(
+        deployment["template"]["spec"]["containers"][0]["lifecycle"]["preStop"]["sleep"]["seconds"],
+        10
+    );
+    assert_eq!(budget["selector"], deployment["selector"]);
+}
+
 /// Saves the next CA the wait for the Lease.
 pub(super) fn stop(plane: &ControlPlane, service: Service) {
     drop(service);
@@ -83,15 +100,43 @@ pub(super) fn stop(plane: &ControlPlane, service: Service) {
 }
 
 pub(super) fn install_chart(helm: &Path, plane: &ControlPlane, values: &str) {
-    let output = Command::new(helm)
+    let mut helm = Command::new(helm)
         .args(["upgrade", "--install", "portcullis", &format!("{CONFIG}/helm/portcullis")])
         .args(["-n", "portcullis", "--create-namespace", "--set", values])
         .env("KUBECONFIG", plane.kubeconfig())
         .env("HOME", plane.path())
         .envs([GOGC])
-        .output()
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
         .unwrap();
+    let job = || plane.get("portcullis", "job", NAMESPACE_JOB).ok();
+    eventually("Helm creates no Job", || job().is_some() || helm.try_wait().unwrap().is_some());
+    if let Some(job) = job() {
+        complete(plane, &job["spec"]["template"]["spec"]);
+    }
+    let output = helm.wait_with_output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Runs the pod of the Job for the namespace, and reports its success to Helm.
+fn complete(plane: &ControlPlane, pod: &Value) {
+    let kubeconfig = kubeconfig_of(plane, "portcullis", pod["serviceAccountName"].as_str().unwrap());
+    let arguments = pod["containers"][0]["args"].as_array().unwrap().iter().filter_map(Value::as_str);
+    let mut program = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+    program.args(arguments).arg("--kubeconfig").arg(kubeconfig);
+    // As the Job would, because the API server applies a new binding with a delay.
+    eventually("the Job fails", || {
+        let output = program.output().unwrap();
+        output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
+    });
+    let time = "2026-01-01T00:00:00Z";
+    let conditions =
+        ["SuccessCriteriaMet", "Complete"].map(|it| serde_json::json!({"type": it, "status": "True"}));
+    let status = serde_json::json!({
+        "status": {"startTime": time, "completionTime": time, "succeeded": 1, "conditions": conditions},
+    });
+    plane.patch_status("portcullis", "job", NAMESPACE_JOB, &status.to_string());
 }
 
 #[test]
@@ -100,6 +145,7 @@ fn the_chart_installs_a_working_ca() {
     let (helm, plane) = (helm(), ControlPlane::start_private());
     let install = |values| install_chart(&helm, &plane, values);
     install("ca.enabled=true,ca.services={istio-ca,istio-citadel}");
+    assert!(plane.is_missing("", "clusterrolebinding", NAMESPACE_JOB));
     let ca = start_ca(&plane);
     expect_certificates(&plane, &ca.address, "first");
     let ports = ["-n", "istio-system", "get", "service", "istio-ca", "-o=jsonpath={.spec.ports[*].port}"];
@@ -131,6 +177,7 @@ fn the_chart_has_alerts_and_a_network_policy_for_the_ca() {
     let spec = |kind: &str| {
         &objects.iter().find(|it| it["kind"] == kind && it["metadata"]["name"] == "portcullis-ca").unwrap()["spec"]
     };
+    expect_rollouts_without_refusals(&objects);
     assert_eq!(spec("PrometheusRule")["groups"][0]["rules"][0]["alert"], "PortcullisCaRootExpires");
     assert_eq!(spec("NetworkPolicy")["podSelector"], spec("Deployment")["selector"]);
     assert_eq!(spec("NetworkPolicy")["ingress"][0]["ports"][1]["port"], "ca-bundle");
@@ -151,6 +198,11 @@ fn the_components_install_working_cas_that_share_one_lease() {
     };
     plane.namespace("istio-system");
     install("config/components/ca");
+    // `kubectl delete -k` deletes what these manifests contain.
+    let manifests = plane.kubectl(&["kustomize", overlay.path().to_str().unwrap()]);
+    let objects: Vec<Value> = serde_saphyr::from_multiple(&manifests).unwrap();
+    assert!(!objects.iter().any(|it| it["metadata"]["name"] == "istio-system"));
+    expect_rollouts_without_refusals(&objects);
     let ca = start_ca(&plane);
     expect_certificates(&plane, &ca.address, "first");
     stop(&plane, ca);

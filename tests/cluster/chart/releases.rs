@@ -95,8 +95,8 @@ fn only_the_requested_load_balancers_are_created() {
         (String::new(), &["portcullis"][..], "portcullis"),
         (internal.into(), &["portcullis-internal", "portcullis"], "portcullis"),
         (format!("{hidden}, {internal}"), &["portcullis-internal"], "portcullis-internal"),
-        (hidden.into(), &[], "portcullis"),
-        (format!("{hidden}, internal: {{enabled: true}}"), &[], "portcullis"),
+        (hidden.into(), &[], ""),
+        (format!("{hidden}, internal: {{enabled: true}}"), &[], ""),
     ] {
         let values = format!("controller: {{service: {{loadBalancerIP: 192.0.2.1, {service}}}}}");
         let manifests = rendered(&helm, &values);
@@ -106,6 +106,10 @@ fn only_the_requested_load_balancers_are_created() {
             expected,
             "{values}"
         );
+        if published.is_empty() {
+            assert!(!manifests.contains("--publish-service"), "{values}");
+            continue;
+        }
         assert_eq!(flag(&manifests, "publish-service"), format!("portcullis/{published}"));
         let rules = objects(&manifests, "Role")[0]["rules"].as_array().unwrap().clone();
         assert!(

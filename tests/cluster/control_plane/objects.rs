@@ -195,6 +195,7 @@ fn path(namespace: &str, kind: &str, name: &str) -> String {
         "deployment" => "apps/v1",
         "gateway" | "gatewayclass" | "httproute" | "listenerset" => "gateway.networking.k8s.io/v1",
         "ingress" | "ingressclass" => "networking.k8s.io/v1",
+        "job" => "batch/v1",
         "lease" => "coordination.k8s.io/v1",
         "validatingwebhookconfiguration" => "admissionregistration.k8s.io/v1",
         _ => panic!("unknown kind {kind}: add its API version here"),

@@ -44,7 +44,7 @@
 {{- $_ := set $probe "tcpSocket" $stated.tcpSocket }}
 {{- else if $stated }}
 {{- $check := dict "path" $path "port" $port }}
-{{- with ($stated.httpGet).host | default $host }}{{ $_ := set $check "host" . }}{{ end }}
+{{- with and $controller.hostNetwork (($stated.httpGet).host | default $host) }}{{ $_ := set $check "host" . }}{{ end }}
 {{- $_ := set $probe "httpGet" $check }}
 {{- end }}
 {{- with $probe }}
@@ -57,7 +57,8 @@
 {{- define "portcullis.podSecurityContext" -}}
 {{- $image := .Values.controller.image -}}
 {{- $defaults := dict "runAsNonRoot" (ne (toString $image.runAsUser) "0") "seccompProfile" (dict "type" "RuntimeDefault") -}}
-{{- include "portcullis.override" (dict "defaults" $defaults "value" (pick $image "runAsUser" "runAsGroup" "seccompProfile")) -}}
+{{- if ($image.seccompProfile).type }}{{ $_ := set $defaults "seccompProfile" $image.seccompProfile }}{{ end -}}
+{{- include "portcullis.override" (dict "defaults" $defaults "value" (pick $image "runAsUser" "runAsGroup")) -}}
 {{- end -}}
 
 {{- /* The security contexts of the gateway, as `pod` and `container`. */ -}}

@@ -61,9 +61,13 @@
 {{- end }}
 {{- end -}}
 
+{{- /* In a network of its own, a pod knows its address only from a variable, and the kubelet cannot reach any other. */ -}}
 {{- define "portcullis.adminAddress" -}}
-{{- $flags := default dict .Values.controller.extraArgs -}}
-{{- coalesce (get $flags "admin-bind-address") (get $flags "healthz-host") .Values.controller.healthCheckHost "::" -}}
+{{- $controller := .Values.controller -}}
+{{- $flags := default dict $controller.extraArgs -}}
+{{- $host := default "" $controller.healthCheckHost -}}
+{{- if not (or $controller.hostNetwork (contains "$" $host) (eq $host "0.0.0.0")) }}{{ $host = "" }}{{ end -}}
+{{- coalesce (get $flags "admin-bind-address") (get $flags "healthz-host") $host "::" -}}
 {{- end -}}
 
 {{- /* The value of (list ROOT SETTING) in extraArgs, extraEnvs or config, in the program's order of precedence. */ -}}

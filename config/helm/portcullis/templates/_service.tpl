@@ -122,5 +122,8 @@ spec:
 {{- $publish.pathOverride -}}
 {{- else if and $publish.enabled (or (include "portcullis.hasExternalService" .) (include "portcullis.hasInternalService" .)) -}}
 {{- include "portcullis.namespace" . }}/{{ include "portcullis.publishedService" . -}}
+{{- else if and $publish.enabled (include "portcullis.hasGatewayServices" .) -}}
+{{- /* The setting also names the namespace for the Services of Gateways. */ -}}
+{{- include "portcullis.namespace" . }}/{{ include "portcullis.fullname" . -}}
 {{- end -}}
 {{- end -}}

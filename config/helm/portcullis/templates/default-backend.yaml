@@ -54,7 +54,8 @@ spec:
         {{- end }}
         {{- include "portcullis.fields" (list (dict "env" .extraEnvs "resources" .resources "volumeMounts" .extraVolumeMounts) "env" "resources" "volumeMounts") | nindent 8 }}
         {{- $context := dict "allowPrivilegeEscalation" false "runAsNonRoot" true "capabilities" (dict "drop" (list "ALL")) "seccompProfile" (dict "type" "RuntimeDefault") }}
-        {{- $stated := pick .image "runAsUser" "runAsGroup" "runAsNonRoot" "allowPrivilegeEscalation" "readOnlyRootFilesystem" "seccompProfile" }}
+        {{- $stated := pick .image "runAsUser" "runAsGroup" "runAsNonRoot" "allowPrivilegeEscalation" "readOnlyRootFilesystem" }}
+        {{- if (.image.seccompProfile).type }}{{ $_ := set $stated "seccompProfile" .image.seccompProfile }}{{ end }}
         securityContext:
           {{- with .containerSecurityContext }}
           {{- toYaml . | nindent 10 }}
