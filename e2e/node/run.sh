@@ -18,7 +18,7 @@ if [ ! -e /sys/fs/cgroup/memory/tasks ]; then
 fi
 portcullis=$(realpath -e "${PORTCULLIS:-$target/debug/portcullis}")
 helm=$(realpath -e "$(command -v "${HELM:-$target/helm/helm}" || echo "${HELM:-$target/helm/helm}")")
-tools=$(realpath -e "$target/node")
+tools=$(realpath -e "$target/kubernetes-node")
 python=$(python3 -c 'import sys; print(sys.executable)')
 
 cgroups=()

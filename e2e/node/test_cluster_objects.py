@@ -76,7 +76,7 @@ class WorkloadCa(Case):
         with self.subTest("ca show inside the pod"):
             shown = run("kubectl -n istio-system exec deploy/portcullis-ca -- portcullis ca show")
             serial = int(run("openssl x509 -noout -serial", root).removeprefix("serial="), 16)
-            self.assertRegex(shown, f"signing .* serial 0*{serial:x}")
+            self.assertRegex(shown, f"Signing: .* serial 0*{serial:x}")
 
         csr = csr_command(root)
         eventually("the Service of the CA", lambda: attempt(csr).code == 0)

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 from collections.abc import Iterator
 from typing import Any, ClassVar
 
@@ -85,7 +86,7 @@ class Replicas(Case):
             "certs": "default/shop-tls",
             "hosts": HOST,
             "problems": "No problems",
-            "status": "admin-port",
+            "status": "ingresses: listed",
             f"explain {shop.URL}": "default/shop",
         }.items():
             with self.subTest(command):
@@ -112,6 +113,8 @@ class Replicas(Case):
 
         run(WAIT)
         self.assertEqual(self.release.serials(), [serial] * 2)
+        recovered = re.compile("No problems.*All 2 replicas agree", re.DOTALL)
+        eventually("all watches and the Lease", lambda: recovered.search(attempt("kubectl portcullis problems").stdout))
 
     def test_a_missing_right_is_named(self) -> None:
         def grant(role: str, rights: str) -> None:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the programs of e2e/node in target/node/bin. Requires micromamba, Go and Debian 12 or later.
+# Installs the programs of e2e/node in target/kubernetes-node. Requires micromamba, Go and Debian 12 or later.
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=e2e/tools/cache.sh
@@ -41,4 +41,5 @@ download() {
   (cd shop && go_lean build -buildvcs=false -o "$1/bin/" .)
   ../../gatewayapi/crds.sh standard >"$1/gateway-api.yaml"
 }
-tool node "$(cat build.sh shop/* ../../gatewayapi/go.mod /etc/debian_version)" download
+# Not `node`, which $PREBUILT_TOOLS may have as Node.js.
+tool kubernetes-node "$(cat build.sh shop/* ../../gatewayapi/go.mod /etc/debian_version)" download
