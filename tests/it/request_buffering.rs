@@ -140,6 +140,7 @@ fn a_backend_gets_nothing_of_a_request_that_fails() {
             .iter()
             .all(|it| gateway.log().contains(it))
     });
+    assert!(gateway.admin("/api/v1/problems").contains("request-buffer-dir is writable"));
 
     let gateway = Gateway::in_front_of(backend.address(), &annotations, &[]);
     assert_eq!(upload(&gateway, A, &pattern(100 * KIB + 1)), 413);

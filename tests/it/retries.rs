@@ -354,14 +354,10 @@ fn a_buffered_body_is_sent_again_at_any_size_and_mirrored_once() {
     let annotations =
         [ON_503, ("proxy-request-buffering", "on"), ("proxy-body-size", "0"), ("mirror-target", &target)];
     let gateway = gateway(&backends.each_ref().map(Backend::address), &annotations);
-    for length in [10, MAX_KEPT + 1, 500_000, 3 << 20] {
+    for length in [10, MAX_KEPT + 1, 500_000, 12 << 20] {
         let (body, copies) = (text(length), mirror.requests().len());
         let response = gateway.client().ask(with_body("PUT", "/", &body));
         assert!(response.status == 200 && response.text() == body, "{length}: {}", response.status);
-        if length < 1 << 20 {
-            eventually("the copy", || {
-                mirror.requests().get(copies).is_some_and(|it| it.body == body.as_bytes())
-            });
-        }
+        eventually("the copy", || mirror.requests().get(copies).is_some_and(|it| it.body == body.as_bytes()));
     }
 }

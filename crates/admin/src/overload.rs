@@ -38,8 +38,8 @@ fn describe(action: Shedding, stats: &OverloadStats) -> (&'static str, &'static 
         Shedding::Request => ("MemoryLimit", "Requests refused at the memory limit", raise),
         Shedding::Connection => ("MemoryLimit", "Connections reset at the memory limit", raise),
         Shedding::RequestBuffer => {
-            let repair =
-                "Raise request-buffer-limit, or set proxy-request-buffering to off for large uploads.";
+            let repair = "Raise request-buffer-limit, check that request-buffer-dir is writable and has free space, or \
+                 set proxy-request-buffering to off for large uploads.";
             (
                 "RequestBufferFull",
                 "Requests refused because there was no room to buffer their body",

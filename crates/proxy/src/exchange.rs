@@ -23,6 +23,7 @@ pub mod providers;
 pub mod record;
 pub mod sloppy;
 pub mod spool;
+pub mod stored;
 pub mod trace;
 pub mod upload_body;
 pub mod worker_state;

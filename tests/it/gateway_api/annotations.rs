@@ -46,3 +46,16 @@ fn global_authentication_applies_to_routes() {
     assert_eq!(gateway.client().get("a.example", "/").status, 403);
     assert_eq!(gateway.client().get("a.example", "/open").status, 200);
 }
+
+#[test]
+fn only_a_stated_setting_buffers_the_requests_of_routes() {
+    for (setting, length) in [("proxy-request-buffering: on", Some("1")), (crate::nginx_class::NGINX, None)] {
+        let web = backend("web");
+        let gateway =
+            setup(&web).setting(setting).manifest(http_route("web", &format!("{{{TO_WEB}}}"))).start();
+        let chunked =
+            "PUT / HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n";
+        assert_eq!(gateway.client().ask(chunked).status, 200);
+        assert_eq!(web.only_request().field("content-length"), length);
+    }
+}

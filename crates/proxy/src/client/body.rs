@@ -17,6 +17,7 @@ use super::http2::request::StreamBody;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::shares::Share;
 use crate::exchange::buffered::Buffered;
+use crate::exchange::stored::Stored;
 use crate::exchange::upload_body::UploadBody;
 use crate::{http2, http3};
 use copied::{CopiedBody, Copying};
@@ -34,6 +35,7 @@ pub enum RequestBody {
     Copying(Box<Copying>),
     Copied(Box<CopiedBody>),
     Buffered(Box<Buffered<Self, RequestBodyError>>),
+    Stored(Box<Stored>),
 }
 
 /// A body of unknown length.
@@ -56,10 +58,13 @@ impl RequestBody {
         Self::Filtered(Box::new(Filtered { body: self, is_removed: Box::new(is_removed) }))
     }
 
-    /// The body, and a copy of it. What the copy has not read counts towards `share`.
+    /// The body, and a copy of it. Unless the body is stored, what the copy has not read counts towards `share`.
     pub fn copied(self, share: Share) -> (Self, Self) {
         if self.is_end_stream() {
             return (self, Self::Empty);
+        }
+        if let Some(copy) = self.duplicate() {
+            return (self, copy);
         }
         let (body, copy) = Copying::new(self, share);
         (Self::Copying(Box::new(body)), Self::Copied(Box::new(copy)))
@@ -75,7 +80,7 @@ impl RequestBody {
     /// than the one before.
     pub fn allow_pause(&mut self, pause: Duration, is_grpc: bool) {
         match self {
-            Self::Empty | Self::Copied(_) => {}
+            Self::Empty | Self::Copied(_) | Self::Stored(_) => {}
             Self::Http1(body) => body.allow_pause_after_response(pause),
             Self::Http2(body) => body.allow_pause(pause, is_grpc),
             Self::Http3(body) => body.allow_pause(pause, is_grpc),
@@ -87,33 +92,16 @@ impl RequestBody {
             }
         }
     }
-
-    fn buffer(&mut self) -> Option<&mut Buffered<Self, RequestBodyError>> {
-        match self {
-            Self::Filtered(filtered) => filtered.body.buffer(),
-            Self::Copying(copying) => copying.body.buffer(),
-            Self::Buffered(buffered) => Some(buffered),
-            _ => None,
-        }
-    }
 }
 
 impl UploadBody for RequestBody {
-    fn keep(&mut self) -> bool {
-        self.buffer().is_some_and(Buffered::keep)
-    }
-
-    fn rewind(&mut self) {
+    fn duplicate(&self) -> Option<Self> {
         match self {
-            Self::Filtered(filtered) => filtered.body.rewind(),
-            Self::Copying(copying) => copying.rewind(),
-            Self::Buffered(buffered) => buffered.rewind(),
-            _ => {}
+            Self::Stored(stored) => Some(Self::Stored(Box::new(stored.duplicate()?))),
+            // A stored body has no trailers.
+            Self::Filtered(filtered) => filtered.body.duplicate(),
+            _ => None,
         }
-    }
-
-    fn release(&mut self) {
-        self.buffer().into_iter().for_each(Buffered::release);
     }
 }
 
@@ -172,6 +160,7 @@ impl Body for RequestBody {
             Self::Copying(copying) => copying.poll_frame(cx),
             Self::Copied(copied) => copied.poll_frame(cx),
             Self::Buffered(buffered) => buffered.poll_frame(cx, RequestBodyError::Io),
+            Self::Stored(stored) => stored.poll_data(cx).map_ok(Frame::data).map_err(RequestBodyError::Io),
         }
     }
 
@@ -186,6 +175,7 @@ impl Body for RequestBody {
             Self::Copying(copying) => copying.body.is_end_stream(),
             Self::Copied(copied) => copied.is_end_stream(),
             Self::Buffered(buffered) => buffered.is_end_stream(),
+            Self::Stored(stored) => stored.left() == 0,
         }
     }
 
@@ -200,6 +190,7 @@ impl Body for RequestBody {
             Self::Copying(copying) => copying.body.size_hint(),
             Self::Copied(copied) => copied.size_hint(),
             Self::Buffered(buffered) => buffered.size_hint(),
+            Self::Stored(stored) => SizeHint::with_exact(stored.left() as u64),
         }
     }
 }

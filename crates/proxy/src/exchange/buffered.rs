@@ -5,7 +5,6 @@ mod tests;
 
 use std::io;
 use std::mem::take;
-use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -18,6 +17,7 @@ use portcullis_net::buffers;
 use super::budgets::shares::Share;
 use super::budgets::{Exhausted, InFlight};
 use super::spool::{Read, SpoolError, SpoolFile};
+use super::stored::{Content, Stored};
 
 /// Bytes of one body. More go to a file.
 const MAX_IN_MEMORY: usize = 64 << 10;
@@ -50,17 +50,15 @@ struct Queue {
     length: usize,
     open: Option<Box<OpenFile>>,
     file: Option<(SpoolFile, InFlight)>,
-    unread: Range<usize>,
+    unread: std::ops::Range<usize>,
     reading: Option<LocalBoxFuture<'static, io::Result<Read>>>,
     writing: Option<LocalBoxFuture<'static, io::Result<()>>>,
-    /// Also data that could not be written, or that needs no file.
+    /// Also data that could not be written.
     unwritten: Bytes,
     newest: BytesMut,
     /// Counts `newest`, if that has a budget.
     memory: Option<Share>,
     is_over_budget: bool,
-    /// The whole content, while it may be read again: the range of the file, and the data that follows it.
-    kept: Option<(Range<usize>, Bytes)>,
 }
 
 impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
@@ -73,10 +71,13 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
         }
     }
 
-    /// `memory` counts `data`.
-    pub fn complete(data: Bytes, memory: Share) -> Self {
-        let queue = Queue { length: data.len(), unwritten: data, memory: Some(memory), ..Queue::default() };
-        Self { source: None, end: None, queue }
+    /// Requires that [`Self::poll_fill`] has reached the end of the source, and that nothing was read. Drops the
+    /// trailers.
+    pub fn into_stored(self) -> Stored {
+        let Queue { file, unread, unwritten, newest, memory, .. } = self.queue;
+        let rest =
+            if unwritten.is_empty() { newest.freeze() } else { [&*unwritten, &*newest].concat().into() };
+        Stored::new(Content { file, in_file: unread.end, rest, _memory: memory })
     }
 
     /// Bytes that were read ahead.
@@ -111,33 +112,6 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
             Some(source) => Pin::new(source).poll_frame(cx),
             None => Poll::Ready(self.end.take()),
         }
-    }
-
-    /// Frees nothing until [`Self::release`]. Returns `false` unless the body is complete and has no trailers.
-    pub fn keep(&mut self) -> bool {
-        let queue = &mut self.queue;
-        if self.source.is_some() || self.end.is_some() || queue.writing.is_some() {
-            return false;
-        }
-        queue.unwritten = match (take(&mut queue.unwritten), take(&mut queue.newest).freeze()) {
-            (only, none) | (none, only) if none.is_empty() => only,
-            (first, second) => [first, second].concat().into(),
-        };
-        queue.kept = Some((queue.unread.clone(), queue.unwritten.clone()));
-        true
-    }
-
-    pub fn rewind(&mut self) {
-        let queue = &mut self.queue;
-        if let Some((in_file, rest)) = queue.kept.clone() {
-            queue.length = in_file.len() + rest.len();
-            (queue.unread, queue.unwritten, queue.reading) = (in_file, rest, None);
-        }
-    }
-
-    pub fn release(&mut self) {
-        self.queue.kept = None;
-        self.queue.close_if_empty();
     }
 
     pub fn is_end_stream(&self) -> bool {
@@ -207,9 +181,8 @@ impl Queue {
             Some((file, _)) if !self.unread.is_empty() => {
                 let (start, size) =
                     (self.unread.start, self.unread.len().min(buffers::read_size(MAX_IN_MEMORY)));
-                let done = if self.kept.is_some() { 0 } else { start };
                 let reading =
-                    self.reading.get_or_insert_with(|| file.read(start..start + size, done).boxed_local());
+                    self.reading.get_or_insert_with(|| file.read(start..start + size).boxed_local());
                 let read = ready!(reading.poll_unpin(cx));
                 self.reading = None;
                 let data = file.settle(read?);
@@ -220,15 +193,11 @@ impl Queue {
             _ => take(&mut self.newest).freeze(),
         };
         self.length -= data.len();
-        self.close_if_empty();
-        Poll::Ready(Ok(data))
-    }
-
-    fn close_if_empty(&mut self) {
-        if self.length == 0 && self.kept.is_none() {
+        if self.length == 0 {
             (self.file, self.unread) = (None, 0..0);
             self.release_memory();
         }
+        Poll::Ready(Ok(data))
     }
 
     fn release_memory(&mut self) {

@@ -131,11 +131,25 @@ impl SpoolFile {
         }
     }
 
-    /// Reads `range`, and frees the part before the position `done`. The result must be passed to [`Self::settle`].
-    pub fn read(&self, range: Range<usize>, done: usize) -> impl Future<Output = io::Result<Read>> + use<> {
+    /// Reads `range`, and frees nothing.
+    pub fn peek(&self, range: Range<usize>) -> impl Future<Output = io::Result<Bytes>> + use<> {
+        let read = self.read_and_free(range, None);
+        async move { Ok(read.await?.data) }
+    }
+
+    /// Reads `range`. What lies before it must not be read again, and its result must be passed to [`Self::settle`].
+    pub fn read(&self, range: Range<usize>) -> impl Future<Output = io::Result<Read>> + use<> {
+        let done = Some(self.held.start..range.start / FREED * FREED)
+            .filter(|done| self.can_free && !done.is_empty());
+        self.read_and_free(range, done)
+    }
+
+    fn read_and_free(
+        &self,
+        range: Range<usize>,
+        done: Option<Range<usize>>,
+    ) -> impl Future<Output = io::Result<Read>> + use<> {
         let (spool, file) = (self.spool.clone(), self.file.clone());
-        let done =
-            Some(self.held.start..done / FREED * FREED).filter(|done| self.can_free && !done.is_empty());
         let read = move || {
             let (file, mut data) = (file.get().ok_or(io::ErrorKind::NotFound)?, vec![0; range.len()]);
             file.read_exact_at(&mut data, range.start as u64)?;
@@ -208,7 +222,7 @@ mod tests {
         assert!(matches!((of_other.held.len(), error), (160, SpoolError::Full)));
         assert_eq!(folder.path().read_dir().unwrap().count(), 0);
 
-        assert_eq!(first.read(789..800, 0).await.unwrap().data, [&[78][..], &[79; 10]].concat());
+        assert_eq!(first.read(789..800).await.unwrap().data, [&[78][..], &[79; 10]].concat());
         drop((first, second, of_other));
         assert_eq!(fill(&spool, &folder, "b", 10).await.0.held.len(), 800);
     }
@@ -217,7 +231,7 @@ mod tests {
     async fn what_was_read_makes_room() {
         let (spool, folder) = (Arc::default(), tempfile::tempdir().unwrap());
         let (mut file, _) = fill(&spool, &folder, "a", FREED / 16).await;
-        let read = file.read(FREED + 1..FREED + 3, FREED + 1).await.unwrap();
+        let read = file.read(FREED + 1..FREED + 3).await.unwrap();
         assert_eq!(file.settle(read), [16, 16][..]);
         assert_eq!(file.held, FREED..5 * FREED);
         assert!(file.reserve(FREED).is_ok() && file.reserve(1).is_err());

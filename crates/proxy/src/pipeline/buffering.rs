@@ -81,11 +81,7 @@ pub async fn buffer(
             }
             request.set_started_body(RequestBody::Buffered(body));
         }
-        _ => {
-            // A message with a length cannot have trailers.
-            body.end = None;
-            request.set_complete_body(RequestBody::Buffered(body));
-        }
+        _ => request.set_complete_body(RequestBody::Stored(Box::new(body.into_stored()))),
     }
     Ok(())
 }
@@ -173,6 +169,7 @@ fn refusal(overflow: Overflow, pipeline: &Pipeline) -> Box<Refusal> {
             Refusal::new(exhausted.reason(), "too many uploads are in flight")
         }
         Overflow::NoRoom(SpoolError::Io(_)) | Overflow::NoFile => {
+            pipeline.worker.budgets.count(Shedding::RequestBuffer);
             Refusal::new(Reason::RequestBufferUnusable, "the request body cannot be buffered")
         }
         Overflow::NoRoom(_) => {

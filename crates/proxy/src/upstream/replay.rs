@@ -1,7 +1,6 @@
 //! Keeps a request body until the response head, so that another attempt can send it again.
 
 use std::cell::RefCell;
-use std::mem;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -20,7 +19,7 @@ pub const MAX_KEPT: usize = 64 << 10;
 const READ_AHEAD: usize = 16 << 10;
 
 /// The body of a request, for all attempts. Dropping it releases the kept data. `None` without a body.
-pub struct Replay<B: UploadBody>(Option<Rc<RefCell<Source<B>>>>);
+pub struct Replay<B>(Option<Rc<RefCell<Source<B>>>>);
 
 /// The body for one attempt: the kept data, then the rest from the client. The default is empty.
 pub struct AttemptBody<B>(Option<Rc<RefCell<Source<B>>>>);
@@ -28,15 +27,16 @@ pub struct AttemptBody<B>(Option<Rc<RefCell<Source<B>>>>);
 struct Source<B> {
     body: B,
     has_ended: bool,
-    kept: Kept,
+    kept: Kept<B>,
     /// The part of `kept` that the current attempt has not read.
     unread: Frames,
 }
 
 /// Where the data is that was read from the body.
-enum Kept {
+enum Kept<B> {
     Copy(Frames),
-    InBody,
+    /// A duplicate that is never read.
+    Whole(B),
     /// It was too much, or reading failed.
     Lost,
 }
@@ -49,11 +49,11 @@ struct Frames {
 
 impl<B: UploadBody> Replay<B> {
     #[inline]
-    pub fn new(mut body: B) -> Self {
+    pub fn new(body: B) -> Self {
         if body.is_end_stream() {
             return Self(None);
         }
-        let kept = if body.keep() { Kept::InBody } else { Kept::Copy(Frames::default()) };
+        let kept = body.duplicate().map_or_else(|| Kept::Copy(Frames::default()), Kept::Whole);
         let source = Source { body, has_ended: false, kept, unread: Frames::default() };
         Self(Some(Rc::new(RefCell::new(source))))
     }
@@ -70,10 +70,10 @@ impl<B: UploadBody> Replay<B> {
     }
 }
 
-impl<B: UploadBody> Drop for Replay<B> {
+impl<B> Drop for Replay<B> {
     fn drop(&mut self) {
         if let Some(source) = &self.0 {
-            source.borrow_mut().release();
+            source.borrow_mut().kept = Kept::Lost;
         }
     }
 }
@@ -82,17 +82,11 @@ impl<B: UploadBody> Source<B> {
     fn rewind(&mut self) {
         match &self.kept {
             Kept::Copy(kept) if !kept.is_empty() => self.unread = kept.clone(),
-            Kept::InBody => {
-                self.body.rewind();
+            Kept::Whole(whole) => {
+                self.body = whole.duplicate().unwrap_or_default();
                 (self.has_ended, self.unread) = (false, Frames::default());
             }
             Kept::Copy(_) | Kept::Lost => {}
-        }
-    }
-
-    fn release(&mut self) {
-        if let Kept::InBody = mem::replace(&mut self.kept, Kept::Lost) {
-            self.body.release();
         }
     }
 
@@ -106,7 +100,7 @@ impl<B: UploadBody> Source<B> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         match &frame {
             Some(Ok(frame)) => self.keep(frame),
-            Some(Err(_)) => self.release(),
+            Some(Err(_)) => self.kept = Kept::Lost,
             None => self.has_ended = true,
         }
         Poll::Ready(frame)
@@ -128,7 +122,7 @@ impl<B: UploadBody> Source<B> {
                     }
                 }
                 Poll::Ready(Some(Err(error))) => {
-                    self.release();
+                    self.kept = Kept::Lost;
                     return Err(error);
                 }
             }

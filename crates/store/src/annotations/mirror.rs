@@ -24,7 +24,8 @@ pub const ROWS: &[Annotation] = annotations! {
     /// not mirrored [under load](limits.md#memory).
     "mirror-target": TARGET => |stated, target| stated.mirror.target = Some(target),
         Ignored, "none", "https://test.example.com$request_uri";
-    /// Includes the request body in copies. A copy is aborted if its server falls more than 1 MiB behind.
+    /// Includes the request body in copies. Unless the body is [buffered](backends.md#request-buffering), a copy is aborted
+    /// if its server falls more than 1 MiB behind.
     "mirror-request-body": ON_OFF => |stated, on| stated.mirror.is_without_body = !on,
         Ignored, "`on`", "off";
     /// The `Host` of copies.

@@ -398,7 +398,12 @@ impl RouteDefaults {
             force_redirect_to_https: false,
             download_rate: 0,
             download_after: 0,
-            policy: RoutePolicy { max_body: None, ..RoutePolicy::new(settings) },
+            policy: RoutePolicy {
+                max_body: None,
+                buffers_body: settings.proxy_request_buffering.is_some_and(|stated| stated.0),
+                buffers_response: settings.proxy_buffering.0,
+                ..RoutePolicy::new(settings)
+            },
             error_statuses: Box::default(),
             default_backend: None,
             ..Self::of_settings(settings)

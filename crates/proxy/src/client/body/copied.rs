@@ -12,7 +12,6 @@ use http_body::{Body, Frame, SizeHint};
 use super::RequestBody;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::shares::Share;
-use crate::exchange::upload_body::UploadBody;
 
 /// Maximum lag of the mirror, in bytes.
 const MAX_BEHIND: usize = 1 << 20;
@@ -20,10 +19,6 @@ const MAX_BEHIND: usize = 1 << 20;
 /// The body as the backend reads it.
 pub struct Copying {
     pub body: RequestBody,
-    /// Bytes that were read since the last rewind.
-    position: usize,
-    /// Bytes that the copy has received.
-    copied: usize,
     copy: Rc<RefCell<Copied>>,
 }
 
@@ -48,13 +43,7 @@ impl Copying {
     pub fn new(body: RequestBody, share: Share) -> (Self, CopiedBody) {
         let copy = Copied { data: VecDeque::new(), behind: 0, share, end: None, reader: None };
         let (copy, left) = (Rc::new(RefCell::new(copy)), body.size_hint().exact());
-        (Self { body, position: 0, copied: 0, copy: copy.clone() }, CopiedBody { copy, left })
-    }
-
-    /// The copy does not get the data a second time.
-    pub fn rewind(&mut self) {
-        self.position = 0;
-        self.body.rewind();
+        (Self { body, copy: copy.clone() }, CopiedBody { copy, left })
     }
 
     pub fn poll_frame(
@@ -64,14 +53,7 @@ impl Copying {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         let mut copy = self.copy.borrow_mut();
         match &frame {
-            Some(Ok(frame)) => {
-                self.position += frame.data_ref().map_or(0, Bytes::len);
-                if let (Some(data), new @ 1..) = (frame.data_ref(), self.position.saturating_sub(self.copied))
-                {
-                    self.copied = self.position;
-                    copy.add(data.slice(data.len() - new..));
-                }
-            }
+            Some(Ok(frame)) => copy.add(frame.data_ref()),
             Some(Err(_)) => copy.finish(Err(())),
             None => copy.finish(Ok(())),
         }
@@ -90,17 +72,15 @@ impl Drop for Copying {
 }
 
 impl Copied {
-    fn add(&mut self, data: Bytes) {
-        if self.end.is_some() {
-            return;
-        }
+    fn add(&mut self, data: Option<&Bytes>) {
+        let Some(data) = data.filter(|_| self.end.is_none()) else { return };
         self.behind += data.len();
         if self.behind > MAX_BEHIND || !self.share.grow(size_of::<Bytes>() + data.len()) {
             self.data = VecDeque::new();
             self.share.shrink(usize::MAX);
             return self.finish(Err(()));
         }
-        self.data.push_back(data);
+        self.data.push_back(data.clone());
         self.wake();
     }
 

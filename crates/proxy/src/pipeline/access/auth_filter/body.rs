@@ -12,8 +12,8 @@ use super::verdict::Failure;
 use crate::client::body::RequestBody;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::shares::Share;
-use crate::exchange::buffered::Buffered;
 use crate::exchange::record::Record;
+use crate::exchange::stored::Stored;
 use crate::pipeline::buffering;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
@@ -70,7 +70,7 @@ impl ForwardedBody {
 }
 
 fn buffered(bytes: Bytes, memory: Share) -> RequestBody {
-    RequestBody::Buffered(Box::new(Buffered::complete(bytes, memory)))
+    RequestBody::Stored(Box::new(Stored::in_memory(bytes, memory)))
 }
 
 fn refusal(error: &RequestBodyError) -> Box<Refusal> {

@@ -1,0 +1,75 @@
+//! A request body that has arrived completely. Each attempt and each mirror reads it at its own pace.
+
+use std::io;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use portcullis_net::buffers;
+
+use super::budgets::InFlight;
+use super::budgets::shares::Share;
+use super::spool::SpoolFile;
+
+/// Bytes of one read from the file.
+const MAX_READ: usize = 64 << 10;
+
+pub struct Stored {
+    /// `None` after the end, so that the last reader frees it.
+    content: Option<Rc<Content>>,
+    position: usize,
+    reading: Option<LocalBoxFuture<'static, io::Result<Bytes>>>,
+}
+
+pub(super) struct Content {
+    pub file: Option<(SpoolFile, InFlight)>,
+    /// Bytes in `file`, which precede `rest`.
+    pub in_file: usize,
+    pub rest: Bytes,
+    /// Counts `rest`, if that has a budget.
+    pub _memory: Option<Share>,
+}
+
+impl Stored {
+    /// `memory` counts `data`.
+    pub fn in_memory(data: Bytes, memory: Share) -> Self {
+        Self::new(Content { file: None, in_file: 0, rest: data, _memory: Some(memory) })
+    }
+
+    pub(super) fn new(content: Content) -> Self {
+        Self { content: Some(Rc::new(content)), position: 0, reading: None }
+    }
+
+    /// `None` after the end.
+    pub fn duplicate(&self) -> Option<Self> {
+        Some(Self { content: Some(self.content.clone()?), position: 0, reading: None })
+    }
+
+    /// In bytes.
+    pub fn left(&self) -> usize {
+        self.content.as_ref().map_or(0, |content| content.in_file + content.rest.len() - self.position)
+    }
+
+    pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
+        let Some(content) = self.content.as_ref().filter(|_| self.left() > 0) else {
+            return Poll::Ready(None);
+        };
+        let data = match &content.file {
+            Some((file, _)) if self.position < content.in_file => {
+                let range = self.position..content.in_file.min(self.position + buffers::read_size(MAX_READ));
+                let read =
+                    ready!(self.reading.get_or_insert_with(|| file.peek(range).boxed_local()).poll_unpin(cx));
+                self.reading = None;
+                read?
+            }
+            _ => content.rest.clone(),
+        };
+        self.position += data.len();
+        if self.left() == 0 {
+            self.content = None;
+        }
+        Poll::Ready(Some(Ok(data)))
+    }
+}
