@@ -23,6 +23,7 @@ mod gateway_api;
 mod gateway_status;
 mod hbone;
 mod ingress_nginx;
+mod notices;
 mod object_cache;
 mod ocsp;
 mod outage;

@@ -11,6 +11,7 @@ mod architecture;
 mod backend_compatibility;
 mod backend_tls;
 mod backends;
+mod bare_metal;
 mod bound_logins;
 mod ca;
 mod canary;

@@ -78,7 +78,7 @@ const MISTAKES: &[(&str, &str)] = &[
     ("demo 3000", "its own backends"),
     ("completions", "name your shell"),
     ("problems site", "portcullis check DIR"),
-    ("problems -n shop", "kubectl exec"),
+    ("restart -n shop", "kubectl exec"),
     ("status --admin-port 1", "--admin ADDRESS"),
     ("explain", "portcullis explain https://"),
     ("explain POST https://a.test", "with -X"),

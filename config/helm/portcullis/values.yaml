@@ -145,6 +145,7 @@ controller:
 
   # Default: a Deployment starts a new pod first, unless it uses ports of the node without sharePorts.
   updateStrategy: {}
+  # With the webhook, 0 means 3.
   minReadySeconds: 0
   progressDeadlineSeconds: 0
   # Must exceed the sum of preStopSleepSeconds and the setting worker-shutdown-timeout.

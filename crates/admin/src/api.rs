@@ -18,15 +18,18 @@ use super::view::{PendingRestart, SettingsStatus, SourceStatus};
 use super::{AdminState, to_json};
 use crate::monitor::hosts::{Share, served_hosts};
 
-/// `/api/v1/certificates`.
-pub fn certificates(state: &AdminState) -> String {
+/// `/api/v1/certificates`. With `secret` (namespace/name), only its certificates are listed.
+pub fn certificates(state: &AdminState, secret: Option<&str>) -> String {
     #[derive(Serialize)]
     struct Answer<'a> {
         certificates: Vec<CertificateJson<'a>>,
         others: Vec<OtherJson<'a>>,
     }
     let snapshot = state.shared.load();
-    let all = served(&snapshot);
+    let mut all = served(&snapshot);
+    if let Some(wanted) = secret {
+        all.retain(|it| it.certificate.secret.as_ref().is_some_and(|secret| secret.to_string() == wanted));
+    }
     let certificates = all.iter().map(|served| CertificateJson::new(served, &snapshot)).collect();
     to_json(&Answer { certificates, others: others(&snapshot) })
 }

@@ -51,7 +51,7 @@ use prometheus_client::registry::Registry;
 use serde::Serialize;
 use tokio::sync::watch;
 
-pub use self::server::serve;
+pub use self::server::{POD, serve};
 use self::view::View;
 use crate::monitor::Monitor;
 use crate::monitor::hosts::rules_of;

@@ -134,6 +134,7 @@ fn of_settings<'a>(settings: &Settings) -> impl Iterator<Item = Row<'a>> + use<'
         ("http-port", "HTTP", Some(tcp(None, settings.http_port))),
         ("https-port", "HTTPS", Some(https)),
         ("use-http3", "HTTP/3", settings.use_http3.then_some(Port { transport: Transport::Udp, ..https })),
+        ("redirect-port", "HTTP", settings.redirect_port.map(|number| tcp(None, number))),
         ("mesh-port", "HTTPS", settings.mesh_port.map(|number| tcp(None, number))),
         ("hbone-port", "HBONE", settings.hbone_port.map(|number| tcp(None, number))),
         ("admin-port", "HTTP", Some(tcp(Some(settings.admin_bind_address), settings.admin_port))),

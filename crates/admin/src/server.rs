@@ -35,6 +35,11 @@ const TIMEOUTS: Timeouts =
 /// not these.
 const OF_GATEWAY: [&str; 2] = ["x-forwarded-scheme", "x-scheme"];
 
+/// The paths that `admin-local-only` leaves open.
+const FOR_ALL: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+/// With `share-ports`, the pod that has answered.
+pub const POD: HeaderName = HeaderName::from_static("portcullis-pod");
+
 type Answer = Response<Body>;
 /// The last argument is the time in Unix seconds.
 type Render = fn(&AdminState, &Query, i64) -> Result<String, Rejection>;
@@ -49,7 +54,7 @@ pub(super) const API: [(&str, Render); 13] = [
     ("/api/v1/changes", changes::changes),
     ("/api/v1/expiry", expiry::expiry),
     ("/api/v1/status", |state, _, now| Ok(api::status(state, now))),
-    ("/api/v1/certificates", |state, _, _| Ok(api::certificates(state))),
+    ("/api/v1/certificates", |state, query, _| Ok(api::certificates(state, query.get("secret")))),
     ("/api/v1/hosts", |state, query, _| Ok(routes::hosts(state, query))),
     ("/api/v1/policies", |state, _, _| Ok(api::policies(state))),
     ("/api/v1/diagnostics", |state, _, _| Ok(api::diagnostics(state))),
@@ -75,21 +80,31 @@ struct Admin {
 
 impl Admin {
     async fn connection(self: Arc<Self>, stream: TcpStream, stop: Stop) {
-        let Ok(client) = stream.peer_addr().map(AdminClient::new) else { return };
+        let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else { return };
+        let (client, is_local) =
+            (AdminClient::new(peer), peer.ip().to_canonical().is_loopback() || peer.ip() == local.ip());
         let answer = move |request| {
             let (admin, is_from_gateway) = (self.clone(), client.is_gateway());
-            async move { admin.answer(&request, is_from_gateway).await }
+            async move { admin.answer(&request, is_from_gateway, is_local).await }
         };
         http1::serve(stream, TIMEOUTS, stop, answer).await;
     }
 
     /// hyper omits the body for HEAD requests.
-    async fn answer(&self, request: &Request<Incoming>, is_from_gateway: bool) -> Answer {
-        let names = self.state.shared.load().settings.admin_hosts.clone();
+    async fn answer(&self, request: &Request<Incoming>, is_from_gateway: bool, is_local: bool) -> Answer {
+        let settings = self.state.shared.load().settings.clone();
+        let names = &settings.admin_hosts;
+        let is_for_all =
+            !settings.admin_local_only || !names.is_empty() || FOR_ALL.contains(&request.uri().path());
         let (headers, authority) = (request.headers(), request.uri().host());
         let is_proxied = is_from_gateway || OF_GATEWAY.iter().any(|name| headers.contains_key(*name));
-        let mut answer = match check_host(request.version(), headers, authority, &names) {
-            Ok(()) if is_proxied && !is_published(headers, authority, &names) => text(
+        let mut answer = match check_host(request.version(), headers, authority, names) {
+            _ if !is_local && !is_for_all => text(
+                StatusCode::FORBIDDEN,
+                "the admin port answers other machines only for probes and metrics: use kubectl portcullis or kubectl \
+                 port-forward, or set admin-hosts",
+            ),
+            Ok(()) if is_proxied && !is_published(headers, authority, names) => text(
                 StatusCode::FORBIDDEN,
                 "the admin port refuses requests that the gateway proxied, unless their host is in admin-hosts",
             ),
@@ -105,6 +120,10 @@ impl Admin {
             },
         };
         secure(answer.headers_mut());
+        let pod = self.state.view().pod.clone().filter(|_| is_local && settings.share_ports);
+        if let Some(name) = pod.and_then(|pod| HeaderValue::from_str(&pod.name).ok()) {
+            answer.headers_mut().insert(POD, name);
+        }
         answer
     }
 

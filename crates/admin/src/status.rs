@@ -13,11 +13,13 @@ mod conditions;
 mod departures;
 mod events;
 mod gateways;
+mod helm;
 mod ingresses;
 mod policies;
 mod records;
 mod replicas;
 mod rights;
+mod rotations;
 mod routes;
 mod schema;
 mod services;
@@ -39,7 +41,7 @@ use portcullis_kube::lease::Election;
 use portcullis_settings::Settings;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{Changes, Event, Store};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -47,6 +49,8 @@ use addresses::Addresses;
 use ingresses::LoadBalancer;
 use replicas::Replicas;
 use rights::general;
+use rotations::PendingRotations;
+pub use rotations::Rotation;
 use wanted::DesiredStatus;
 use writer::Writer;
 
@@ -58,6 +62,7 @@ const CLEAR: Duration = Duration::from_secs(5);
 /// Handle of the control loop. Never blocks.
 pub struct Outbox {
     wanted: watch::Sender<DesiredStatus>,
+    rotations: mpsc::UnboundedSender<Vec<Rotation>>,
     leader: watch::Receiver<bool>,
     /// Error of the leader election.
     no_lease: watch::Receiver<Option<String>>,
@@ -84,10 +89,11 @@ impl Outbox {
         let (flush, diagnostics) = (watch::Sender::new(false), watch::Sender::new(Vec::new()));
         let replicas = Replicas::of(pod.pod());
         let reported = diagnostics.subscribe();
+        let (rotations, rotated) = mpsc::unbounded_channel();
         let writer = Writer {
             client: client.clone(),
             addresses: Addresses::new(replicas.clone()),
-            events: events::EventWriter::new(pod.instance().to_owned()),
+            events: events::EventWriter::new(pod.instance().to_owned(), PendingRotations::new(rotated)),
             wanted: wanted.subscribe(),
             leader: leader.clone(),
             flush: flush.subscribe(),
@@ -95,6 +101,7 @@ impl Outbox {
         };
         Self {
             wanted,
+            rotations,
             leader,
             no_lease,
             diagnostics: reported,
@@ -163,6 +170,13 @@ impl Outbox {
         self.wanted.send_if_modified(|wanted| {
             wanted.set_gateway_assessments(gateways) | wanted.compiled(store, settings, changes, policies)
         });
+    }
+
+    /// Reports new certificates as Events.
+    pub fn rotated(&self, rotations: Vec<Rotation>) {
+        if !rotations.is_empty() && self.rotations.send(rotations).is_ok() {
+            self.wanted.send_modify(|_| ());
+        }
     }
 
     /// Sets the diagnostics that are reported as Events.

@@ -17,6 +17,8 @@ pub struct View {
     pub ready: bool,
     /// The process is stopping and should get no new traffic.
     pub draining: bool,
+    /// The admission webhook has no certificate yet.
+    pub awaits_webhook: bool,
     /// The control loop hangs, so the configuration no longer follows changes.
     pub is_stalled: bool,
     /// Start of the process, in Unix seconds.
@@ -95,7 +97,9 @@ impl View {
             return Some("draining".into());
         }
         if self.ready {
-            return None;
+            return self
+                .awaits_webhook
+                .then(|| "waiting for the certificate of the admission webhook".into());
         }
         let waiting: Vec<_> = self.sources.iter().filter(|source| !source.synced).map(describe).collect();
         Some(if waiting.is_empty() {

@@ -1,8 +1,9 @@
 //! Certificates of the admission webhook.
 //!
 //! All replicas share a root in a Secret. Each replica issues its own server certificate for the names in the
-//! ValidatingWebhookConfiguration. The leader creates and renews the root and writes it to `caBundle`. A renewed root
-//! keeps its key and name, so certificates verify before `caBundle` is updated.
+//! ValidatingWebhookConfiguration. Any replica creates the root and fills an empty `caBundle`, because in a rollout the
+//! leader can be a pod without a webhook. Only the leader renews them. A renewed root keeps its key and name, so
+//! certificates verify before `caBundle` is updated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -82,11 +83,11 @@ impl WebhookIdentity {
     /// Waits for the first certificate.
     pub async fn first(&mut self) -> watch::Receiver<ServiceTls> {
         loop {
-            let pause = self.reconcile().await;
             if let Some(server_certificate) = &self.server_certificate {
                 return server_certificate.tls();
             }
-            sleep(pause).await;
+            sleep(RETRY_DELAY).await;
+            self.reconcile().await;
         }
     }
 
@@ -103,7 +104,8 @@ impl WebhookIdentity {
         }
     }
 
-    async fn reconcile(&mut self) -> Duration {
+    /// One attempt to update the certificate and `caBundle`. Returns the time until the next one.
+    pub async fn reconcile(&mut self) -> Duration {
         match self.refresh(OffsetDateTime::now_utc()).await {
             Ok(()) => {
                 self.last_error = None;
@@ -111,9 +113,7 @@ impl WebhookIdentity {
             }
             Err(error) => {
                 let message = error.to_string();
-                // The leader has not created the root yet.
-                let expected = matches!(error, IdentityError::Root(RootError::Missing(_)));
-                if !expected && self.last_error.as_ref() != Some(&message) {
+                if self.last_error.as_ref() != Some(&message) {
                     tracing::warn!("admission webhook: {message}");
                     self.last_error = Some(message);
                 }
@@ -146,7 +146,11 @@ impl WebhookIdentity {
                     Some(ServerCertificate::new(webhook_tls, &hosts, authority.clone(), now)?)
             }
         }
-        if leads && let Some(patch) = bundle_patch(&name, &webhooks, &authority.roots().to_pem()) {
+        let has_bundle =
+            |it: &ValidatingWebhook| it.client_config.ca_bundle.as_ref().is_some_and(|it| !it.0.is_empty());
+        if (leads || !webhooks.iter().all(has_bundle))
+            && let Some(patch) = bundle_patch(&name, &webhooks, &authority.roots().to_pem())
+        {
             let params = PatchParams::apply(FIELD_MANAGER).force();
             with_timeout(configurations.patch(&name, &params, &Patch::Apply(patch))).await?;
             tracing::info!(configuration = name, "updated the caBundle of the admission webhook");
@@ -154,12 +158,11 @@ impl WebhookIdentity {
         Ok(())
     }
 
-    /// The leader also creates and renews it.
+    /// The leader also renews it.
     async fn follow_root(&mut self, leads: bool, now: OffsetDateTime) -> Result<(), IdentityError> {
         let store = AnyStore::Kubernetes(KubernetesStore::new(self.api.clone()));
         self.root = Some(match self.root.take() {
-            None if leads => roots::load_or_create(&store, &self.options, now).await?,
-            None => roots::load(&store, &self.options, now).await?,
+            None => roots::load_or_create(&store, &self.options, now).await?,
             Some(root) => match roots::check(&store, &self.options, &root, leads, now).await {
                 Ok(RootCheck::Unchanged) => root,
                 Ok(RootCheck::Reloaded(root) | RootCheck::Renewed(root)) => *root,

@@ -101,16 +101,10 @@ pub(super) fn is_about_datagrams(store: &Store, clusters: &BTreeSet<ClusterKey>)
 
 /// The setting that uses this port.
 pub(super) fn taken_by(settings: &Settings, port: u16) -> Option<&'static str> {
-    let webhook = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server);
-    let ports = [
-        ("http-port", Some(settings.http_port)),
-        ("https-port", Some(settings.https_port)),
-        ("mesh-port", settings.mesh_port),
-        ("hbone-port", settings.hbone_port),
-        ("admin-port", Some(settings.admin_port)),
-        ("ca-port", settings.ca.then_some(settings.ca_port)),
-        ("ca-bundle-port", settings.ca_bundle_port.filter(|_| settings.ca)),
-        ("validating-webhook", webhook.map(|address| address.port())),
-    ];
-    ports.into_iter().find(|(_, taken)| *taken == Some(port)).map(|(setting, _)| setting)
+    let is_open =
+        |setting: &str| setting != "validating-webhook" || settings.source.capabilities().api_server;
+    settings
+        .listeners()
+        .find(|(setting, taken)| *taken == port && is_open(setting))
+        .map(|(setting, _)| setting)
 }

@@ -149,7 +149,7 @@ fn stamp(path: &Path) -> Option<Stamp> {
     Some((metadata.modified().ok()?, metadata.len(), metadata.ino()))
 }
 
-fn default_kubeconfigs() -> Vec<PathBuf> {
+pub(super) fn default_kubeconfigs() -> Vec<PathBuf> {
     let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
     let listed: Vec<_> = std::env::split_paths(&listed).filter(|path| !path.as_os_str().is_empty()).collect();
     if listed.is_empty() {
@@ -160,7 +160,7 @@ fn default_kubeconfigs() -> Vec<PathBuf> {
 }
 
 /// Merges the files like kubectl: the first value of each field wins.
-fn merge(paths: &[PathBuf]) -> Result<Kubeconfig, ApiError> {
+pub(super) fn merge(paths: &[PathBuf]) -> Result<Kubeconfig, ApiError> {
     let merged = paths
         .iter()
         .try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?));
@@ -183,7 +183,7 @@ fn named_files(file: &Kubeconfig, context: Option<&str>) -> (Vec<PathBuf>, Optio
 }
 
 /// Omits the message of the YAML parser, because it quotes the file, which can contain a token.
-fn unusable(error: KubeconfigError) -> ApiError {
+pub(super) fn unusable(error: KubeconfigError) -> ApiError {
     ApiError::Credentials(match &error {
         KubeconfigError::Parse(error) => {
             let line = error.location().map_or(0, |location| location.line());

@@ -14,7 +14,9 @@ mod lines;
 mod list;
 mod object;
 mod object_status;
+mod port_forward;
 mod transport;
+mod user;
 mod watch;
 
 use std::fmt::Write;
@@ -38,6 +40,7 @@ use lines::Lines;
 pub use list::{List, Page};
 pub use object::ApiObject;
 pub use object_status::ObjectStatus;
+pub use user::{Overrides, connect_as_user};
 pub use watch::{Watch, WatchEvent};
 
 /// Timeout for the response head. An API server limits its own requests to 60 s, and may need them under load.
@@ -201,6 +204,9 @@ impl From<kube::Error> for ApiError {
             // The text of this error contains the output of the plugin, which can be a token.
             kube::Error::Auth(AuthError::AuthExecRun { cmd, out }) => {
                 Self::Credentials(format!("{cmd} failed with {}", out.status))
+            }
+            kube::Error::Api(status) => {
+                Self::Refused { code: status.code, message: status.message, retry_after: None }
             }
             kube::Error::Auth(error) => Self::Credentials(chain(&error)),
             error => Self::Unreachable(chain(&error)),

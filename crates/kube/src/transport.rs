@@ -37,7 +37,6 @@ const IDLE: Duration = Duration::from_secs(5);
 /// Does not connect yet.
 pub(super) fn client(config: Config) -> Result<Client, kube::Error> {
     if config.proxy_url.is_some() {
-        // `kube` is built without proxy support and returns an error that says so.
         return Client::try_from(config);
     }
     let connector = TimeLimited(config.rustls_https_connector_with_connector(tcp())?);

@@ -38,6 +38,8 @@ pub struct OpenConnection {
     network: Cell<IpAddr>,
     /// `None` while a request is in progress.
     idle_since: Cell<Option<Tick>>,
+    /// The end of its last idle time.
+    busy_since: Cell<Tick>,
     evicted: Cell<bool>,
     is_shed: Cell<bool>,
     is_retired: Cell<bool>,
@@ -97,6 +99,11 @@ impl Connections {
     /// Those with a request in progress.
     pub fn busy(&self) -> usize {
         self.busy.get()
+    }
+
+    /// Whether one has had requests in progress without a pause since `time`.
+    pub fn is_any_busy_since(&self, time: Tick) -> bool {
+        self.open.borrow().iter().any(|(_, it)| it.idle_since.get().is_none() && it.busy_since.get() <= time)
     }
 
     /// The connection must be [removed](Self::remove) before its task yields without `socket`.
@@ -186,6 +193,7 @@ impl OpenConnection {
         Rc::new(Self {
             network: Cell::new(network),
             idle_since: Cell::new(Some(deadlines.now())),
+            busy_since: Cell::default(),
             evicted: Cell::default(),
             is_shed: Cell::default(),
             is_retired: Cell::default(),
@@ -213,6 +221,7 @@ impl OpenConnection {
     pub fn set_busy(&self) {
         if self.idle_since.take().is_some() && self.key.get().is_some() {
             self.busy.set(self.busy.get() + 1);
+            self.busy_since.set(self.deadlines.now());
         }
     }
 

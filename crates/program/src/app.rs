@@ -16,6 +16,7 @@ mod handover;
 mod http3;
 mod issuers;
 mod kept_lists;
+mod lingering;
 mod lost_guards;
 mod ocsp_metrics;
 mod port_thread;
@@ -80,6 +81,7 @@ use edits::{Edits, Followers};
 use handover::Handover;
 use http3::Http3;
 use issuers::Issuers;
+use lingering::Lingering;
 use ports::DynamicPorts;
 use revocation::RevocationChecks;
 use sockets::Sockets;
@@ -173,6 +175,8 @@ struct Control {
     admin: AdminPort,
     announcement: Announcement,
     handover: Handover,
+    /// Set between `SIGTERM` and the closing of the ports.
+    lingering: Option<Lingering>,
     pod: PodIdentity,
     zone: watch::Sender<zone::Lookup>,
 }
@@ -226,6 +230,7 @@ impl Control {
             webhook: Webhook::new(sockets.webhook),
             admin,
             handover,
+            lingering: None,
             pod,
             zone: watch::Sender::default(),
             settings,
@@ -265,6 +270,7 @@ impl Control {
         let mut traffic_state_due = Instant::now() + traffic_state::INTERVAL;
         let mut ca_problem = self.ca.as_ref().map(WorkloadCa::problem);
         let mut untrusted_peers = self.workers.untrusted_peers.subscribe();
+        let mut webhook_starts = self.webhook.is_starting.subscribe();
         let mut limit_server = self.limit_sharing.status.health.subscribe();
         self.publish_view();
 
@@ -283,6 +289,7 @@ impl Control {
                         self.prepare_successor(&status);
                         self.publish_generations(status);
                     }
+                    Some((ToGeneration::Drain { closing: Closing::All }, _)) if self.start_lingering() => {}
                     Some((ToGeneration::Drain { closing }, _)) => break closing,
                     Some((ToGeneration::Refused { reason }, _)) => return Err(LinkError::Refused(reason).into()),
                     Some(_) => {}
@@ -307,6 +314,12 @@ impl Control {
                         self.admin.applied.observe(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
                     }
                 }
+                () = wait_until(self.lingering.as_ref().map(Lingering::due)) => {
+                    if !self.linger().await {
+                        break Closing::All;
+                    }
+                }
+                () = changed(Some(&mut webhook_starts)) => self.publish_view(),
                 Some(reload) = reload.recv() => self.reload(reload),
                 Some(review) = self.webhook.next() => {
                     let started = Instant::now();
@@ -383,6 +396,13 @@ fn time_until_recheck(due: Option<i64>, now: i64) -> Duration {
     const AT_MOST: Duration = Duration::from_secs(30);
     let wait = |due: i64| Duration::from_secs(u64::try_from(due.saturating_sub(now)).unwrap_or(0));
     due.map_or(NEVER, |due| wait(due).min(AT_MOST))
+}
+
+async fn wait_until(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
+        None => pending().await,
+    }
 }
 
 async fn outbox_changed(cluster: Option<&mut Cluster>) {

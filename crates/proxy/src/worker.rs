@@ -18,6 +18,7 @@ mod tests;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use portcullis_net::deadlines::{Deadlines, TICK};
 use portcullis_net::drain::Drain;
@@ -127,8 +128,8 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
     let housekeeping = Housekeeping::new(worker.clone());
     spawn_local(async move { deadlines.run(|| housekeeping.tick()).await });
     let serving = async {
-        listen(&worker, commands).await?;
-        drain(&worker).await;
+        let limit = listen(&worker, commands).await?;
+        drain(&worker, limit).await;
         Ok(())
     };
     tokio::select! {
@@ -138,10 +139,9 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
     }
 }
 
-/// Waits for open connections, up to `worker-shutdown-timeout`.
-async fn drain(worker: &Rc<Worker>) {
+/// Waits for open connections, up to `limit`.
+async fn drain(worker: &Rc<Worker>, limit: Duration) {
     worker.drain.start();
-    let limit = worker.state.settings().worker_shutdown_timeout;
     let started = worker.state.deadlines.now();
     while worker.stats().connections.get() > 0 && worker.state.deadlines.now().since(started) < limit {
         tokio::time::sleep(TICK / 4).await;

@@ -113,11 +113,12 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<BrokenRule> {
         s.custom_http_errors.iter().all(|status| matches!(status, 300..=599)),
         "must be status codes from 300 to 599",
     );
-    rule(
-        "http-redirect-code",
-        matches!(s.http_redirect_code, 301 | 302 | 303 | 307 | 308),
-        "must be 301, 302, 303, 307 or 308",
-    );
+    for (key, code) in
+        [("http-redirect-code", s.http_redirect_code), ("redirect-port-code", s.redirect_port_code)]
+    {
+        rule(key, matches!(code, 301 | 302 | 303 | 307 | 308), "must be 301, 302, 303, 307 or 308");
+    }
+    rule("share-ports", !(s.share_ports && s.use_http3), "cannot be combined with use-http3");
     rule("ssl-protocols", !s.ssl_protocols.is_empty(), "must contain at least one version");
     rule("acme-challenges", !s.acme_challenges.is_empty(), "must contain at least one type");
     rule(

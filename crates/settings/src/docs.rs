@@ -30,6 +30,7 @@ errors; after an invalid change, the last valid settings stay in use.
 - Durations: `500ms`, `6s`, `1m`, `2h`, `7d`, `1h30m`, or a number of seconds. Sizes: `512`, `8k`, `1m` or `1g`. Lists:
   a YAML list, or text separated by commas or spaces.
 - In a ConfigMap or its manifest, an unknown key is ignored, and a setting with an invalid value keeps its last value.
+  After a stop and start, and in a new pod, it has its default.
   Both are reported in the log, in `/api/v1/diagnostics` and as an Event of the ConfigMap.
 - All ConfigMap keys of ingress-nginx are known. Those with the same effect have the same name. Keys for nginx internals
   have no effect; other unsupported keys cause a warning.
@@ -113,8 +114,12 @@ fn documentation_is_up_to_date() {
 fn examples_are_valid_in_a_settings_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("settings.yaml");
-    let examples: String = FIELDS.iter().map(|field| format!("{}: {}\n", field.key, field.example)).collect();
-    std::fs::write(&file, examples).unwrap();
-    let settings = Inputs { file: Some(file), ..Inputs::default() }.load().unwrap().settings;
-    assert_eq!(Settings::default().diff(&settings).len(), FIELDS.len());
+    // These two exclude each other.
+    for omitted in ["share-ports", "use-http3"] {
+        let fields = FIELDS.iter().filter(|field| field.key != omitted);
+        let examples: String = fields.map(|field| format!("{}: {}\n", field.key, field.example)).collect();
+        std::fs::write(&file, examples).unwrap();
+        let settings = Inputs { file: Some(file.clone()), ..Inputs::default() }.load().unwrap().settings;
+        assert_eq!(Settings::default().diff(&settings).len(), FIELDS.len() - 1);
+    }
 }

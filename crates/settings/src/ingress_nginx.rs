@@ -29,6 +29,7 @@ pub(super) enum Treatment {
     Invalid(&'static str),
     /// Restricts access, but is not enforced.
     Unenforced(Cow<'static, str>),
+    Several(Vec<Self>),
 }
 
 #[derive(Clone, Copy, Debug)]

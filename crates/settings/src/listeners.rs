@@ -8,6 +8,7 @@ impl Settings {
         let listeners = [
             ("http-port", Some(self.http_port)),
             ("https-port", Some(self.https_port)),
+            ("redirect-port", self.redirect_port),
             ("admin-port", Some(self.admin_port)),
             ("mesh-port", self.mesh_port),
             ("hbone-port", self.hbone_port),

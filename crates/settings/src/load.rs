@@ -118,7 +118,12 @@ impl Merge<'_> {
         let Some(treatment) = treatment else {
             return self.fault(origin, key, SettingError::Unknown { nearest: nearest(key) });
         };
+        self.treat(origin, key, treatment);
+    }
+
+    fn treat(&mut self, origin: &Origin, key: &str, treatment: Treatment) {
         match treatment {
+            Treatment::Several(all) => all.into_iter().for_each(|it| self.treat(origin, key, it)),
             Treatment::SameAs(key, value) => {
                 if let Some(field) = field(key) {
                     self.set(origin, field, &value);

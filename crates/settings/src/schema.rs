@@ -100,6 +100,13 @@ settings! {
     /// Controller name of the GatewayClasses whose Gateways are served.
     gateway_controller: String = "portcullis.dev/gateway-controller".into(),
         Dynamic, None, "example.com/gateways";
+    /// Helm release (namespace/name) that is recorded as the owner of `helm-gateway-classes`. The chart sets it.
+    helm_release: Option<ObjectName> = None,
+        Dynamic, None, "portcullis/portcullis";
+    /// GatewayClasses that `helm-release` would create. If one has this gateway's controller and no owner, the leader
+    /// records that release, so that `helm upgrade` accepts the class.
+    helm_gateway_classes: Vec<String> = Vec::new(),
+        Dynamic, None, "portcullis";
     /// Addresses of Gateways: `shared` with Ingresses, `service` for a LoadBalancer Service per Gateway, or addresses
     /// and networks of this machine, from which each Gateway gets one. See [Gateway API](gateway-api.md#addresses).
     gateway_addresses: GatewayAddresses = GatewayAddresses::Shared,
@@ -164,6 +171,17 @@ settings! {
     /// Port for HTTPS. With 0, the system selects one.
     https_port: u16 = 8443,
         Restart("listeners are opened before workers start"), None, "443";
+    /// Port for plain HTTP that only redirects to HTTPS, for a load balancer that terminates TLS and sends those
+    /// requests to `http-port`. Default: none.
+    redirect_port: Option<u16> = None,
+        Restart("listeners are opened before workers start"), None, "2443";
+    /// Status code of the redirects on `redirect-port`: 301, 302, 303, 307 or 308.
+    redirect_port_code: u16 = 308,
+        Dynamic, None, "301";
+    /// Listens beside another gateway of the same user that has the same TCP ports, so that a pod with `hostNetwork`
+    /// starts before its predecessor stops. See [bare metal](bare-metal.md).
+    share_ports: bool = false,
+        Restart("listeners are opened before workers start"), None, "true";
     /// Address of the admin port, which serves health checks, metrics, the JSON API and the status page without
     /// authentication.
     admin_bind_address: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -188,8 +206,11 @@ settings! {
     /// histogram takes about 3 KB for each route with traffic.
     exclude_socket_metrics: Vec<String> = Vec::new(),
         Dynamic, None, "request_size, response_size";
-
-/// Host names that are allowed in requests to the admin port, in addition to IP addresses and `localhost`.
+    /// Answers other machines on the admin port only for `/healthz`, `/readyz` and `/metrics`, unless `admin-hosts` is
+    /// set.
+    admin_local_only: bool = false,
+        Dynamic, None, "true";
+    /// Host names that are allowed in requests to the admin port, in addition to IP addresses and `localhost`.
     /// Requests that the gateway proxied are allowed for these names only.
     admin_hosts: Vec<String> = Vec::new(),
         Dynamic, None, "portcullis-admin.ingress.svc";
@@ -218,6 +239,10 @@ settings! {
     /// How long open connections may continue when their generation stops.
     worker_shutdown_timeout: Duration = seconds(240),
         Dynamic, Time, "30s";
+    /// After `SIGTERM`, serves new connections until the long requests have ended or `worker-shutdown-timeout` has
+    /// passed. For host ports, which no other pod can take over meanwhile. See [bare metal](bare-metal.md).
+    accept_while_draining: bool = false,
+        Dynamic, None, "true";
 
     // Status and logs.
 
@@ -669,11 +694,11 @@ settings! {
     proxy_body_size: Option<u64> = Some(MIB),
         Dynamic, Bytes, "8m";
     /// `on` [buffers request bodies](backends.md#request-buffering), so that slow clients occupy no backend and each
-    /// body has a `Content-Length`, unless an Ingress sets the annotation. Without a value, it is `on` with the controller class of
-    /// ingress-nginx, and otherwise `off`.
+    /// body has a `Content-Length`, unless a route sets the annotation. Without a value, it is `on` only for Ingresses
+    /// with the controller class of ingress-nginx.
     proxy_request_buffering: Option<OnOff> = None,
         Dynamic, None, "off";
-    /// `on` [buffers responses](backends.md#response-buffering) for slow clients, unless an Ingress sets the annotation.
+    /// `on` [buffers responses](backends.md#response-buffering) for slow clients, unless a route sets the annotation.
     proxy_buffering: OnOff = OnOff(false),
         Dynamic, None, "on";
     /// Size of the file for one buffered response, unless an Ingress sets the annotation. 0 buffers only in memory.
@@ -690,7 +715,8 @@ settings! {
     preserve_header_case: bool = false,
         Dynamic, None, "true";
     /// `on` [accepts invalid messages and unusual paths](http.md#tolerant-http) that have only one meaning. Without a
-    /// value, it is `on` with the controller class of ingress-nginx, except for routes of the Gateway API.
+    /// value, it is `on` with the controller class of ingress-nginx, except for the paths and responses of Gateway API
+    /// routes.
     tolerant_http: Option<OnOff> = None,
         Dynamic, None, "on";
     /// Forwards request headers with underscores in their names. Those of calls to gRPC backends are always forwarded.

@@ -5,8 +5,9 @@ use std::fs;
 use super::markdown::Page;
 
 /// The row, the file with its version, and the text before that version.
-const PINS: [(&str, &str, &str); 14] = [
+const PINS: [(&str, &str, &str); 15] = [
     ("Kubernetes", "e2e/tools/controlplane/go.mod", "k8s.io/kubernetes v"),
+    ("Kubernetes node", "e2e/tools/node/build.sh", "kubernetes="),
     ("Gateway API", "e2e/gatewayapi/go.mod", "=> sigs.k8s.io/gateway-api v"),
     ("Helm", "e2e/tools/helm/go.mod", "helm.sh/helm/v4 v"),
     ("Helm", ".ci/run", "kubernetes-helm="),

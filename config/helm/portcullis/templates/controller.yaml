@@ -29,7 +29,8 @@ spec:
   {{- end }}
   {{- end }}
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit }}
-  minReadySeconds: {{ $controller.minReadySeconds }}
+  {{- /* `helm --wait` must not return before kube-proxy leads to the webhook of a new pod. */}}
+  minReadySeconds: {{ $controller.minReadySeconds | default (ternary 3 0 (not (empty $controller.admissionWebhooks.enabled))) }}
   selector:
     matchLabels: {{- include "portcullis.selectorLabels" . | nindent 6 }}
   {{ ternary "strategy" "updateStrategy" (eq $controller.kind "Deployment") }}:

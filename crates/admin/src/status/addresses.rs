@@ -7,11 +7,13 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Service;
 use kube::api::Api;
 use kube::{Client, Error};
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_settings::Settings;
 use portcullis_store::objects::ObjectName;
 use tokio::time::Instant;
 
 use super::replicas::Replicas;
+use super::rights::general;
 
 /// Interval of reading the Service or the nodes, which rarely change.
 const REREAD: Duration = Duration::from_secs(10);
@@ -31,6 +33,8 @@ struct Read {
     of: Origin,
     at: Instant,
     addresses: Vec<Address>,
+    /// The response of the API server, if it refused the request.
+    refusal: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,15 +67,40 @@ impl Addresses {
             self.read = before;
             return addresses;
         }
+        let mut refusal = None;
         let addresses = match self.read(client, &of).await {
             Ok(addresses) => addresses,
             Err(error) => {
                 tracing::warn!(from = ?of, %error, "cannot read the addresses to publish");
+                if let Error::Api(status) = error {
+                    refusal = Some(status.message);
+                }
                 before.map(|read| read.addresses).unwrap_or_default()
             }
         };
-        self.read = Some(Read { of, at: Instant::now(), addresses: addresses.clone() });
+        self.read = Some(Read { of, at: Instant::now(), addresses: addresses.clone(), refusal });
         addresses
+    }
+
+    /// Why no address is published, if one should be.
+    pub fn diagnostic(&self, settings: &Settings) -> Option<Diagnostic> {
+        let is_read = settings.update_status && settings.publish_status_address.is_none();
+        let read = self.read.as_ref().filter(|read| is_read && read.addresses.is_empty())?;
+        let why = match (&read.of, &read.refusal) {
+            (Origin::Service(name), Some(refusal)) => format!(
+                "Service {name} of publish-service cannot be read: {refusal}. Correct that, or remove the setting to \
+                 publish the addresses of the nodes"
+            ),
+            (Origin::Service(name), None) => format!(
+                "Service {name} has none yet. Without a load balancer, remove publish-service or set \
+                 publish-status-address"
+            ),
+            (Origin::Nodes { .. }, Some(refusal)) => {
+                format!("the nodes of the gateway cannot be read: {refusal}. Check the RBAC rules")
+            }
+            (Origin::Nodes { .. }, None) => return None,
+        };
+        Some(general("AddressNotPublished", format!("Ingresses get no address, because {why}.")))
     }
 
     async fn read(&self, client: &Client, of: &Origin) -> Result<Vec<Address>, Error> {

@@ -1,4 +1,4 @@
-//! Reports diagnostics as Kubernetes Events, shown by `kubectl describe`.
+//! Reports diagnostics and new certificates as Kubernetes Events, shown by `kubectl describe`.
 //!
 //! An Event is created if a diagnostic lasts for a moment, because the next object of a `kubectl apply` may resolve
 //! it. API servers delete Events after an hour, so lasting diagnostics are reported again before. Names are derived
@@ -27,11 +27,14 @@ use tokio::time::{Instant, timeout};
 use super::api::{MANAGER, REQUEST, api_resource, objects};
 use super::records::hash_of;
 use super::rights::MissingPermissions;
+use super::rotations::PendingRotations;
 
 /// Minimum duration of a diagnostic before it is reported.
 pub(super) const LASTING: Duration = Duration::from_secs(2);
 /// Interval of reporting the same diagnostic, in seconds.
 const PERIOD: u64 = 50 * 60;
+/// The same rotation gets one Event in this many seconds, although the next leader reports it too.
+const ROTATION_PERIOD: u64 = 5 * 60;
 /// Limits the rate of Events: size of the token bucket, and time to add a token.
 const BURST: u32 = 25;
 const REFILL: Duration = Duration::from_secs(2);
@@ -48,6 +51,7 @@ pub(super) struct EventWriter {
     /// The last request of each namespace with pending Events. Turns must outlast a pass, which often has one token.
     last_turns: HashMap<Arc<str>, Instant>,
     missing: MissingPermissions,
+    pub rotations: PendingRotations,
 }
 
 struct Tracked {
@@ -71,7 +75,7 @@ enum Outcome {
 }
 
 impl EventWriter {
-    pub fn new(instance: String) -> Self {
+    pub fn new(instance: String, rotations: PendingRotations) -> Self {
         Self {
             instance,
             observed: DiagnosticSet::default(),
@@ -79,6 +83,7 @@ impl EventWriter {
             bucket: Bucket::new(Instant::now()),
             last_turns: HashMap::new(),
             missing: MissingPermissions::default(),
+            rotations,
         }
     }
 
@@ -142,7 +147,36 @@ impl EventWriter {
             self.missing.given(&namespace);
         }
         self.missing.only(&open);
-        left
+        left | self.write_rotations(client, known_uid, leader).await
+    }
+
+    /// They get the tokens that diagnostics have left. A missing permission is reported for those.
+    async fn write_rotations(
+        &mut self,
+        client: &Client,
+        known_uid: impl Fn(&ObjectRef) -> Option<Arc<str>>,
+        leader: &watch::Receiver<bool>,
+    ) -> bool {
+        self.rotations.receive(true);
+        for (key, notice) in self.rotations.first(BURST as usize) {
+            if !*leader.borrow() || !self.bucket.take(Instant::now()) {
+                break;
+            }
+            let uid = match known_uid(&key.0) {
+                Some(uid) => Some(uid.to_string()),
+                None => uid_of(client, &key.0).await,
+            };
+            match create(
+                client,
+                event(&notice, &key.0, clock::seconds() / ROTATION_PERIOD, uid, &self.instance),
+            )
+            .await
+            {
+                Outcome::Done | Outcome::Forbidden(_) => self.rotations.remove(&key),
+                Outcome::Failed => break,
+            }
+        }
+        !self.rotations.is_empty()
     }
 
     /// Returns a diagnostic if creating Events is forbidden.
@@ -231,7 +265,7 @@ fn event(
         regarding: Some(reference(about, uid)),
         reporting_controller: Some(MANAGER.into()),
         reporting_instance: Some(cut(instance, MAX_INSTANCE_LENGTH).to_owned()),
-        type_: Some("Warning".into()),
+        type_: Some(if diagnostic.severity == Severity::Info { "Normal" } else { "Warning" }.into()),
         ..Event::default()
     }
 }
@@ -368,7 +402,8 @@ mod tests {
 
     #[test]
     fn reports_a_diagnostic_again_only_after_it_was_resolved() {
-        let mut writer = EventWriter::new("pod-1".into());
+        let mut writer =
+            EventWriter::new("pod-1".into(), PendingRotations::new(tokio::sync::mpsc::unbounded_channel().1));
         let diagnostic = problem("SecretNotFound", Severity::Error);
         writer.observe(&DiagnosticSet::from_iter([diagnostic.clone()]));
         let announced = Some(Announced { period: 7, of: None });
@@ -411,7 +446,10 @@ mod tests {
             };
             let many = (0..3000).map(|number| problem("many", number));
             let few = ["a", "b"].into_iter().flat_map(|it| (0..9).map(move |number| problem(it, number)));
-            let mut writer = EventWriter::new("pod-1".into());
+            let mut writer = EventWriter::new(
+                "pod-1".into(),
+                PendingRotations::new(tokio::sync::mpsc::unbounded_channel().1),
+            );
             writer.observe(&DiagnosticSet::from_iter(many.chain(few)));
             for _ in 0..9 {
                 writer.bucket = Bucket { tokens: 1, filled: Instant::now() + REFILL * 1000 };

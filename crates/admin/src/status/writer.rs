@@ -19,6 +19,7 @@ use super::addresses::{Address, Addresses};
 use super::departures::{Addressed, Departures};
 use super::events;
 use super::gateways::{ClassStatus, GatewayStatus, SetStatus};
+use super::helm::Adoption;
 use super::ingresses::LoadBalancer;
 use super::policies::PolicyStatus;
 use super::records::{Record, StatusWriter};
@@ -73,6 +74,7 @@ impl IngressWriter {
 struct GatewayWriters {
     classes: StatusWriter<ClassStatus>,
     schema: ClassSchema,
+    adoption: Adoption,
     gateways: StatusWriter<GatewayStatus>,
     /// The addresses of the served Gateways.
     published: BTreeMap<ObjectName, Arc<[Address]>>,
@@ -99,6 +101,7 @@ impl GatewayWriters {
         let class = |record: &_| ClassStatus::wanted(assessments, record, with_features);
         let mut has_more = self.classes.write(client, &wanted.classes, class, leader).await;
         if *leader.borrow() {
+            self.adoption.reconcile(client, wanted).await;
             has_more |= self.services.reconcile(client, &wanted.settings, assessments).await;
         }
         has_more |= self.write_gateways(client, wanted, addresses, leader).await;
@@ -183,6 +186,7 @@ impl Writer {
             }
             if !*self.leader.borrow_and_update() {
                 self.events.observe(&self.wanted.borrow_and_update().diagnostics);
+                self.events.rotations.receive(false);
                 (left, has_more) = (false, false);
                 self.report(Vec::new());
                 continue;
@@ -198,6 +202,8 @@ impl Writer {
             diagnostics.extend(policies.diagnostics());
             diagnostics.extend(gateways.diagnostics());
             diagnostics.extend(self.events.diagnostics());
+            diagnostics
+                .extend(self.addresses.diagnostic(&wanted.settings).filter(|_| !wanted.served.is_empty()));
             self.report(diagnostics);
         }
         let wanted = self.wanted.borrow().clone();

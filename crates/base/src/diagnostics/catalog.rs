@@ -31,8 +31,8 @@ const OTHER_WORDS: &str = "
     Accepted AdmissionReview All AllowInsecureFallback AllowValidOnly Authorization BackendLBPolicy Backends
     Basic CACertificate Canaries ClusterIP Compile Configure Conflict Contour Cookie DNSPolicy Digest Ed25519
     Endpoints Errors Events Exact ExtensionRef ExternalAuth ExternalIP ExternalName False HAProxy HTTPProxy
-    HealthCheckPolicy Hostname IPAddress ImplementationSpecific IngressRoute InsecureFrontendValidationMode
-    InternalIP Kong LS0tLS1CRUdJT Lax List LoadBalancer Login NodePort None ObservabilityPolicy Opaque
+    HealthCheckPolicy Helm Hostname IPAddress ImplementationSpecific IngressRoute InsecureFrontendValidationMode
+    InternalIP Kong LS0tLS1CRUdJT Lax List LoadBalancer Login NodePort None Normal ObservabilityPolicy Opaque
     OverlappingTLSConfig PartiallyInvalid Passthrough PathPrefix Prefix Programmed Redirects
     RegularExpression ReplaceFullPath ReplacePrefixMatch RequestHeaderModifier RequestMirror RequestRedirect
     ResolvedRefs ResponseHeaderModifier Route Same Selector Session Snippets String System TFMwdExTMUNSVWRKV

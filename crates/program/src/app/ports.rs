@@ -84,8 +84,9 @@ impl DynamicPorts {
 
     fn listeners(&self, new: Option<SocketAddr>) -> Vec<SocketRequest> {
         // Supervisors of older versions reject new variants of `Port`, so an existing traffic port is used.
+        let (port, is_shared) = (Port::HttpPort, self.fixed.iter().any(|it| it.is_shared));
         let listener =
-            |address: SocketAddr| SocketRequest { port: Port::HttpPort, address, sockets: self.workers };
+            |address: SocketAddr| SocketRequest { port, address, sockets: self.workers, is_shared };
         self.fixed.iter().cloned().chain(self.open.keys().copied().chain(new).map(listener)).collect()
     }
 
@@ -262,8 +263,12 @@ mod tests {
 
     #[test]
     fn ports_open_one_by_one_and_a_refusal_affects_only_its_port() {
-        let fixed =
-            SocketRequest { port: Port::HttpPort, address: "127.0.0.1:80".parse().unwrap(), sockets: 1 };
+        let fixed = SocketRequest {
+            port: Port::HttpPort,
+            address: "127.0.0.1:80".parse().unwrap(),
+            sockets: 1,
+            is_shared: false,
+        };
         let mut state = DynamicPorts::new(vec![fixed], 1);
         assert!(state.next(&services(&[])).is_none() && state.refuse("about something else").is_none());
 

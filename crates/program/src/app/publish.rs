@@ -12,7 +12,8 @@ use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_store::{Changes, Event};
 
-use super::{Cluster, Control, api_addresses, lost_guards, replaced};
+use super::replaced::NewCertificates;
+use super::{Cluster, Control, api_addresses, lost_guards};
 use crate::supervisor::messages::FromGeneration;
 use crate::supervisor::progress::Progress;
 
@@ -138,12 +139,13 @@ impl Control {
             self.admin.affected.add(Affected::by(&self.store, &changes, &before.snapshot, &self.compiled));
             let hosts = std::mem::take(&mut self.compiled.recertified);
             self.update_successor_state(&changes, &hosts, &before.snapshot.settings);
-            let snapshot = &mut self.compiled.snapshot;
             if first {
                 // Revisions continue from the previous generation.
-                snapshot.revision += self.handover.revision;
+                self.compiled.snapshot.revision += self.handover.revision;
             } else {
-                replaced::log(&before.snapshot.certificates, &snapshot.certificates, &hosts);
+                let new = NewCertificates::find(&before.snapshot, &self.compiled, &hosts);
+                new.log();
+                self.cluster.iter().for_each(|cluster| cluster.outbox.rotated(new.rotations(&changes)));
             }
             self.stapler.follow(&self.compiled.staple_demand);
             self.revocation.follow(&self.compiled.revocation_demand);

@@ -37,6 +37,7 @@ impl Sockets {
             let kind = match listener.port {
                 Port::HttpPort => ListenerKind::Http,
                 Port::HttpsPort => ListenerKind::Tls(TlsPort::Https),
+                Port::RedirectPort => ListenerKind::Redirect,
                 Port::MeshPort => ListenerKind::Tls(TlsPort::Mesh),
                 Port::HbonePort => ListenerKind::Hbone,
                 Port::AdminPort => {
@@ -76,31 +77,37 @@ pub(super) fn start(listeners: &[WorkerListener]) -> anyhow::Result<()> {
 
 fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
     let mut listeners = Vec::new();
+    let of_workers = [
+        (Port::HttpPort, Some(settings.http_port)),
+        (Port::HttpsPort, Some(settings.https_port)),
+        (Port::RedirectPort, settings.redirect_port),
+        (Port::MeshPort, settings.mesh_port),
+        (Port::HbonePort, settings.hbone_port),
+    ];
     for ip in &settings.bind_address {
-        let public = [(Port::HttpPort, settings.http_port), (Port::HttpsPort, settings.https_port)];
-        let mesh = settings.mesh_port.map(|number| (Port::MeshPort, number));
-        let hbone = settings.hbone_port.map(|number| (Port::HbonePort, number));
-        for (port, number) in public.into_iter().chain(mesh).chain(hbone) {
-            listeners.push(SocketRequest { port, address: SocketAddr::new(*ip, number), sockets: workers });
+        for (port, number) in of_workers {
+            listeners.extend(number.map(|it| request(settings, port, SocketAddr::new(*ip, it), workers)));
         }
     }
     if settings.ca {
         let bundle = settings.ca_bundle_port.map(|number| (Port::CaBundlePort, number));
         for (port, number) in [(Port::CaPort, settings.ca_port)].into_iter().chain(bundle) {
-            let address = SocketAddr::new(settings.ca_bind_address, number);
-            listeners.push(SocketRequest { port, address, sockets: 1 });
+            listeners.push(request(settings, port, SocketAddr::new(settings.ca_bind_address, number), 1));
         }
     }
     listeners.push(admin_port(settings));
     if let Some(address) = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server) {
-        listeners.push(SocketRequest { port: Port::WebhookPort, address, sockets: 1 });
+        listeners.push(request(settings, Port::WebhookPort, address, 1));
     }
     listeners
 }
 
 pub(super) fn admin_port(settings: &Settings) -> SocketRequest {
-    let address = SocketAddr::new(settings.admin_bind_address, settings.admin_port);
-    SocketRequest { port: Port::AdminPort, address, sockets: 1 }
+    request(settings, Port::AdminPort, SocketAddr::new(settings.admin_bind_address, settings.admin_port), 1)
+}
+
+fn request(settings: &Settings, port: Port, address: SocketAddr, sockets: usize) -> SocketRequest {
+    SocketRequest { port, address, sockets, is_shared: settings.share_ports && address.port() != 0 }
 }
 
 /// Distributes sockets to workers. Each socket has a worker, because its queue must be accepted, and each worker has

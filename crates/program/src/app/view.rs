@@ -69,6 +69,7 @@ impl Control {
         let view = Arc::new(View {
             ready: self.workers.is_running() && !self.handover.draining,
             draining: self.handover.draining,
+            awaits_webhook: *self.webhook.is_starting.borrow(),
             is_stalled: false,
             pending_restart: self.edits.pending.clone(),
             changes: self.handover.changes,

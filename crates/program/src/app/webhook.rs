@@ -3,6 +3,7 @@
 
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::time::Duration;
 
 use portcullis_admin::admission::certificate_files::CertificateFiles;
 use portcullis_admin::admission::{self, Admission, ReviewRequest, judge};
@@ -16,9 +17,12 @@ use portcullis_store::annotations::AnnotationOptions;
 use portcullis_tls::services::ServiceTls;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Cluster, Control, port_thread};
+
+/// The longest time for which the webhook delays readiness.
+const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
 
 /// Disabled without a socket.
 pub(super) struct Webhook {
@@ -26,6 +30,8 @@ pub(super) struct Webhook {
     listener: Option<TcpListener>,
     task: Option<JoinHandle<()>>,
     stop: watch::Sender<bool>,
+    /// Its first attempt to get a certificate has not ended. A failed one must not keep traffic from the pod.
+    pub is_starting: watch::Sender<bool>,
     reviews: mpsc::Receiver<ReviewRequest>,
     /// No review starts before this time.
     paused_until: Instant,
@@ -39,6 +45,7 @@ impl Webhook {
             listener,
             task: None,
             stop: watch::channel(false).0,
+            is_starting: watch::Sender::default(),
             reviews,
             paused_until: Instant::now(),
             sender,
@@ -79,7 +86,7 @@ impl Control {
         };
         let Cluster { api, outbox } = cluster;
         let (settings, namespace) = (self.followers.settings.subscribe(), outbox.namespace().to_owned());
-        let certificate = match CertificateFiles::new(&self.settings) {
+        let mut certificate = match CertificateFiles::new(&self.settings) {
             Some(certificate_files) => Certificate::CertificateFiles(certificate_files),
             None => {
                 let identity = WebhookIdentity::new(api.clone(), namespace, settings, outbox.leader());
@@ -88,8 +95,16 @@ impl Control {
         };
         let (reviews, stop) = (self.webhook.sender.clone(), self.webhook.stop.subscribe());
         let options = AnnotationOptions::new(&self.settings);
-        self.webhook.task =
-            Some(tokio::task::spawn_local(serve(listener, certificate, options, reviews, stop)));
+        // After a restart the pod is ready already.
+        let is_starting = self.webhook.is_starting.clone();
+        is_starting.send_replace(self.handover.generation <= 1);
+        self.webhook.task = Some(tokio::task::spawn_local(async move {
+            if let Certificate::Issued(identity) = &mut certificate {
+                let _ = timeout(FIRST_ATTEMPT, identity.reconcile()).await;
+            }
+            is_starting.send_replace(false);
+            serve(listener, certificate, options, reviews, stop).await;
+        }));
     }
 }
 

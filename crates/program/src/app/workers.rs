@@ -3,8 +3,10 @@
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use anyhow::Context;
+use futures_util::future::join_all;
 use portcullis_net::drain::Closing;
 use portcullis_net::files::FileLimit;
 use portcullis_net::quic::EndpointSocket;
@@ -22,7 +24,7 @@ use portcullis_telemetry::route_stats;
 use portcullis_telemetry::untrusted_peers::UntrustedPeers;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use portcullis_tls::client::{ClientTls, MeshTls};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::sockets;
 
@@ -172,11 +174,27 @@ impl Workers {
         }
     }
 
-    /// Stops all workers and waits for them and their log lines.
-    pub async fn drain(&mut self, closing: Closing) {
+    /// Whether a connection has been busy for `time`.
+    pub async fn is_any_busy_for(&self, time: Duration) -> bool {
+        let replies = self.commands.iter().map(|commands| {
+            let (reply, replied) = oneshot::channel();
+            let _ = commands.send(Command::FindBusy(time, reply));
+            replied
+        });
+        join_all(replies).await.contains(&Ok(true))
+    }
+
+    pub fn retire_connections(&self) {
+        for commands in &self.commands {
+            let _ = commands.send(Command::Retire);
+        }
+    }
+
+    /// Stops all workers, and waits for them and their log lines. Connections get at most `limit`.
+    pub async fn drain(&mut self, closing: Closing, limit: Duration) {
         for commands in &self.commands {
             // Fails if the worker has exited.
-            let _ = commands.send(Command::Drain(closing.clone()));
+            let _ = commands.send(Command::Drain(closing.clone(), limit));
         }
         for _ in 0..self.threads.len() {
             self.ended.recv().await;

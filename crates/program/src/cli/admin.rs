@@ -1,34 +1,38 @@
 //! Client of the admin port, for the commands that query a running gateway.
 
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use http::header::HOST;
-use http::{Request, StatusCode};
+use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use portcullis_base::outgoing::connect_directly;
+use portcullis_base::pod::PodIdentity;
 use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
 use super::output::Text;
+use super::own_container;
 use crate::running;
 
 #[derive(Args, Clone, Debug)]
 pub struct AdminArgs {
-    /// Address of the admin port [default: 127.0.0.1:10254, or else your newest running proxy or demo]
+    /// Address of the admin port [default: that of this container, 127.0.0.1:10254, or else your newest running proxy or demo]
     #[arg(long, value_name = "ADDRESS")]
-    admin: Option<String>,
+    pub(super) admin: Option<String>,
     /// The address that responded first, so that a command never changes its gateway.
     #[arg(skip)]
     selected: OnceLock<String>,
     /// Output format
-    #[arg(long, value_enum, default_value_t = Output::Table)]
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
     pub output: Output,
 }
 
@@ -42,7 +46,7 @@ pub enum Output {
 pub enum AdminError {
     #[error(
         "cannot connect to the admin port at {address}: {source}. Start a gateway with portcullis serve, proxy or \
-         demo, or name its admin port with --admin ADDRESS. For a pod, use kubectl exec or kubectl port-forward."
+         demo, or name its admin port with --admin ADDRESS. For the pods of a cluster, add --cluster."
     )]
     Connect { address: String, source: io::Error },
     #[error("no response from {0} within {limit} s: check the address of the admin port", limit = TIMEOUT.as_secs())]
@@ -51,6 +55,8 @@ pub enum AdminError {
         "unexpected response from {address}: {problem}. Check that --admin is the address of the admin port."
     )]
     Answer { address: String, problem: String },
+    #[error("another pod answers at {0}")]
+    OtherPod(String),
     /// The gateway rejects an argument.
     #[error("{0}")]
     Usage(String),
@@ -58,26 +64,40 @@ pub enum AdminError {
     Write(#[from] io::Error),
 }
 
-const PORT: u16 = 10254;
+pub(super) const PORT: u16 = 10254;
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Enough for 100,000 certificates.
 const MAX_BODY: usize = 256 * 1024 * 1024;
+/// With `share-ports`, each connection reaches one of the pods of the node at random.
+const ATTEMPTS_FOR_POD: usize = 32;
+
+pub(super) struct Reply {
+    pub status: StatusCode,
+    pod: Option<HeaderValue>,
+    body: Bytes,
+}
 
 impl AdminArgs {
     /// Returns the JSON document at `path`.
     pub fn get(&self, path: &str) -> Result<Value, AdminError> {
+        self.request(path)?.json(self.selected.get().map_or("", String::as_str))
+    }
+
+    pub(super) fn request(&self, path: &str) -> Result<Reply, AdminError> {
+        let own_pod = PodIdentity::from_environment().pod().filter(|_| self.admin.is_none());
+        let get = |address: &str| get(address, path, own_pod.as_ref().map(|pod| &*pod.name));
         if let Some(address) = self.selected.get() {
-            return get(address, path);
+            return get(address);
         }
         let mut address = self.admin.as_deref().map_or_else(default_address, address);
-        let mut answer = get(&address, path);
+        let mut answer = get(&address);
         if self.admin.is_none()
             && matches!(answer, Err(AdminError::Connect { .. }))
             && let Some(gateway) = newest_gateway()
         {
             address = local(gateway.admin_port);
             errln!("info: showing portcullis {}, with its admin port at {address}", gateway.command);
-            answer = get(&address, path);
+            answer = get(&address);
         }
         self.selected.get_or_init(|| address);
         answer
@@ -97,8 +117,12 @@ fn local(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
-/// That of a gateway that was started in the same environment.
+/// That of a gateway that was started in the same container or environment.
 fn default_address() -> String {
+    if let Some(settings) = own_container::gateway_settings() {
+        let ip = Some(settings.admin_bind_address).filter(|ip| !ip.is_unspecified());
+        return SocketAddr::new(ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), settings.admin_port).to_string();
+    }
     local(std::env::var("PORTCULLIS_ADMIN_PORT").ok().and_then(|port| port.parse().ok()).unwrap_or(PORT))
 }
 
@@ -107,13 +131,36 @@ fn newest_gateway() -> Option<running::Gateway> {
     all.into_iter().map(|(_, gateway)| gateway).find(|gateway| gateway.admin_port != 0)
 }
 
-fn get(address: &str, path: &str) -> Result<Value, AdminError> {
+fn get(address: &str, path: &str, pod: Option<&str>) -> Result<Reply, AdminError> {
     let connect = |source| AdminError::Connect { address: address.into(), source };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(connect)?;
+    let attempt = async || {
+        let stream = connect_directly(address).await.map_err(connect)?;
+        // The admin port accepts every IP address in the Host header, but not every name.
+        let host = stream.peer_addr().map_err(connect)?.to_string();
+        let reply = exchange(stream, &host, path).await;
+        reply.map_err(|problem| AdminError::Answer { address: address.into(), problem })
+    };
     runtime.block_on(async {
-        let answer = timeout(TIMEOUT, get_json(address, path)).await;
-        answer.unwrap_or_else(|_| Err(AdminError::Timeout(address.into())))
+        let reply = timeout(TIMEOUT, reply_of(pod, attempt)).await;
+        reply
+            .map_err(|_| AdminError::Timeout(address.into()))??
+            .ok_or_else(|| AdminError::OtherPod(address.into()))
     })
+}
+
+/// Repeats `attempt` while another pod than `pod` answers. `None` if that lasts.
+pub(super) async fn reply_of<E>(
+    pod: Option<&str>,
+    attempt: impl AsyncFn() -> Result<Reply, E>,
+) -> Result<Option<Reply>, E> {
+    for _ in 0..ATTEMPTS_FOR_POD {
+        let reply = attempt().await?;
+        if reply.pod.as_ref().zip(pod).is_none_or(|(found, wanted)| found == wanted) {
+            return Ok(Some(reply));
+        }
+    }
+    Ok(None)
 }
 
 /// For the value of a query parameter.
@@ -138,34 +185,40 @@ fn address(written: &str) -> String {
     }
 }
 
-async fn get_json(address: &str, path: &str) -> Result<Value, AdminError> {
-    let connect = |source| AdminError::Connect { address: address.into(), source };
-    let unexpected = |problem: String| AdminError::Answer { address: address.into(), problem };
-    let stream = connect_directly(address).await.map_err(connect)?;
-    // The admin port accepts every IP address in the Host header, but not every name.
-    let peer = stream.peer_addr().map_err(connect)?;
-    let request = Request::get(path).header(HOST, peer.to_string()).body(Empty::<Bytes>::new());
-    let request = request.map_err(|error| unexpected(error.to_string()))?;
-
+/// Sends one request on `stream`.
+pub(super) async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    host: &str,
+    path: &str,
+) -> Result<Reply, String> {
     let exchange = async {
+        let request = Request::get(path).header(HOST, host).body(Empty::<Bytes>::new())?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        let drive = tokio::spawn(connection);
-        let response = sender.send_request(request).await?;
-        Ok::<_, hyper::Error>((response, drive))
+        tokio::spawn(connection);
+        let (mut head, body) = sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, MAX_BODY).collect().await?.to_bytes();
+        Ok(Reply { status: head.status, pod: head.headers.remove(portcullis_admin::POD), body })
     };
-    let (response, _drive) = exchange.await.map_err(|error| unexpected(error.to_string()))?;
-    let status = response.status();
-    let body = Limited::new(response.into_body(), MAX_BODY).collect().await;
-    let body = body.map_err(|error| unexpected(error.to_string()))?.to_bytes();
-    if status != StatusCode::OK {
-        let excerpt: String =
-            String::from_utf8_lossy(&body).chars().filter(|c| !c.is_control()).take(200).collect();
-        if status == StatusCode::BAD_REQUEST && excerpt.starts_with("invalid ") {
-            return Err(AdminError::Usage(excerpt));
-        }
-        return Err(unexpected(format!("{status}: {excerpt}")));
+    exchange.await.map_err(|error: Box<dyn std::error::Error + Send + Sync>| error.to_string())
+}
+
+impl Reply {
+    pub fn excerpt(&self) -> String {
+        String::from_utf8_lossy(&self.body).chars().filter(|c| !c.is_control()).take(200).collect()
     }
-    serde_json::from_slice(&body).map_err(|error| unexpected(error.to_string()))
+
+    pub fn json(&self, address: &str) -> Result<Value, AdminError> {
+        let unexpected = |problem: String| AdminError::Answer { address: address.into(), problem };
+        match self.status {
+            StatusCode::OK => {
+                serde_json::from_slice(&self.body).map_err(|error| unexpected(error.to_string()))
+            }
+            StatusCode::BAD_REQUEST if self.body.starts_with(b"invalid ") => {
+                Err(AdminError::Usage(self.excerpt()))
+            }
+            status => Err(unexpected(format!("{status}: {}", self.excerpt()))),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,22 +1,61 @@
-//! Command-line arguments, including those of a container spec for ingress-nginx or Citadel.
+//! Command-line arguments, including those of a container spec for ingress-nginx or Citadel, and of a kubectl plugin.
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use portcullis_settings::flags::INGRESS_NGINX_DEFAULTS;
 
 /// The executable of ingress-nginx. Its flags follow, and its defaults apply.
 pub(super) const CONTROLLER: &str = "/nginx-ingress-controller";
+/// The name under which kubectl finds this program.
+const PLUGIN: &str = "kubectl-portcullis";
+const FOR_CLUSTERS: [&str; 5] = ["certs", "explain", "hosts", "problems", "status"];
 
 /// All arguments, including the program name.
 pub fn arguments() -> Vec<OsString> {
-    super::ca::citadel::translated(translated(std::env::args_os().collect()), std::env::var("NAMESPACE").ok())
+    translated(std::env::args_os().collect())
 }
 
-fn translated(mut arguments: Vec<OsString>) -> Vec<OsString> {
+pub(super) fn is_plugin(arguments: &[OsString]) -> bool {
+    arguments.first().is_some_and(|program| Path::new(program).ends_with(PLUGIN))
+}
+
+pub(super) fn translated(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    if is_plugin(&arguments) {
+        return of_plugin(arguments);
+    }
     if arguments.get(1).is_some_and(|first| first == CONTROLLER) {
         arguments.splice(1..2, ["serve".into(), format!("--{INGRESS_NGINX_DEFAULTS}").into()]);
     }
-    arguments
+    super::ca::citadel::translated(arguments, std::env::var("NAMESPACE").ok())
+}
+
+/// Adds `--cluster`, and moves the flags behind the command, because kubectl accepts them anywhere.
+fn of_plugin(arguments: Vec<OsString>) -> Vec<OsString> {
+    let (mut command, mut rest) = (Vec::new(), Vec::new());
+    let mut words = arguments.iter().skip(1).cloned();
+    while let Some(word) = words.next() {
+        match (word.to_str().unwrap_or_default(), command.as_slice()) {
+            ("--cluster", _) => {
+                let name = words.next().unwrap_or_default();
+                rest.push(format!("--cluster={}", name.display()).into());
+            }
+            ("-A" | "--all-namespaces" | "--insecure-skip-tls-verify", _) => rest.push(word),
+            (flag, []) if flag.starts_with('-') => {
+                let has_value = flag.contains('=') || !flag.starts_with("--") && flag.len() > 2;
+                rest.push(word);
+                rest.extend(words.by_ref().take(usize::from(!has_value)));
+            }
+            (name, []) if FOR_CLUSTERS.contains(&name) => command.push(word),
+            (_, []) => return arguments,
+            ("wait" | "renew", [certs]) if certs == "certs" => command.push(word),
+            _ => rest.push(word),
+        }
+    }
+    let names_a_port = rest.iter().any(|word| word.as_encoded_bytes().starts_with(b"--admin"));
+    let is_for_cluster = command.last().is_some_and(|last| last != "renew") && !names_a_port;
+    let flag = is_for_cluster.then(|| "--cluster".into());
+    arguments.into_iter().take(1).chain(command).chain(flag).chain(rest).collect()
 }
 
 #[cfg(test)]
@@ -32,5 +71,24 @@ mod tests {
         );
         assert_eq!(arguments(&["portcullis", "check", CONTROLLER]), ["portcullis", "check", CONTROLLER]);
         assert_eq!(arguments(&["portcullis"]), ["portcullis"]);
+    }
+
+    #[test]
+    fn the_plugin_takes_flags_anywhere() {
+        for (line, expected) in [
+            ("status", "status --cluster"),
+            ("-n status --context=a hosts shop", "hosts --cluster -n status --context=a shop"),
+            ("-A -nedge problems -w", "problems --cluster -A -nedge -w"),
+            ("certs -n shop wait tls --cluster east", "certs wait --cluster -n shop tls --cluster=east"),
+            ("certs --admin 9000", "certs --admin 9000"),
+            ("certs renew a.example", "certs renew a.example"),
+            ("check status", "check status"),
+            ("--help", "--help"),
+        ] {
+            let words = |line: &str| {
+                format!("/bin/{PLUGIN} {line}").split(' ').map(OsString::from).collect::<Vec<_>>()
+            };
+            assert_eq!(translated(words(line)), words(expected));
+        }
     }
 }

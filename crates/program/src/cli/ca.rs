@@ -7,6 +7,7 @@ pub(super) mod citadel;
 mod csr;
 mod issue;
 mod metrics_server;
+mod namespace;
 mod output;
 mod root;
 mod serve;
@@ -50,6 +51,8 @@ pub struct CaArgs {
 enum Command {
     /// Create the self-signed root certificate, or show the existing one.
     Init,
+    /// Create the storage namespace in the cluster if it is missing. The Helm chart runs this before an installation.
+    CreateNamespace,
     /// Show the root certificate, the trusted roots and the state of a key replacement.
     Show(root::ShowArgs),
     /// Renew the root certificate with the same key and subject.
@@ -165,6 +168,7 @@ fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
         }
         match *args.command {
             Command::Init => root::init(&context, output).await,
+            Command::CreateNamespace => namespace::create(&context).await,
             Command::Show(args) => root::show(&context, args, output).await,
             Command::Rotate(args) => root::rotate(&context, args, output).await,
             Command::RotateKey(args) => root::rotate_key(&context, args, output).await,

@@ -2,6 +2,7 @@
 
 mod expiry;
 mod renew;
+mod wait;
 
 use std::process::ExitCode;
 
@@ -13,8 +14,9 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::admin::AdminArgs;
+use super::cluster::comparison::Aspect;
 use super::output::{Text, Tone, colors};
+use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Table};
 
 /// List the certificates of a running gateway
@@ -23,8 +25,6 @@ use super::table::{Cell, Table};
 pub struct CertsArgs {
     #[command(subcommand)]
     command: Option<Command>,
-    #[command(flatten)]
-    pub admin: AdminArgs,
     /// Show the state of the OCSP staple of each certificate
     #[arg(long)]
     pub ocsp: bool,
@@ -34,11 +34,14 @@ pub struct CertsArgs {
     /// List everything that expires by date: served chains, CAs, CRLs and client certificates
     #[arg(long, conflicts_with_all = ["ocsp", "revocation"])]
     pub expiry: bool,
+    #[command(flatten)]
+    target: TargetArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
 enum Command {
     Renew(renew::RenewArgs),
+    Wait(Box<wait::WaitArgs>),
 }
 
 /// The used fields of `/api/v1/certificates`. Missing fields are empty, because the gateway may have another version.
@@ -96,11 +99,12 @@ impl CertsArgs {
     /// # Errors
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        if let Some(Command::Renew(args)) = self.command {
-            return args.run();
+        match self.command {
+            Some(Command::Renew(args)) => return args.run(),
+            Some(Command::Wait(args)) => return args.run(),
+            None => {}
         }
-        let answer = self.admin.get("/api/v1/certificates")?;
-        self.admin.print(&answer, |answer| {
+        let table = &|answer: &Value| {
             if self.ocsp {
                 staples(answer, colors())
             } else if self.revocation {
@@ -116,8 +120,10 @@ impl CertsArgs {
                 }
                 text
             }
-        })?;
-        Ok(ExitCode::SUCCESS)
+        };
+        let report =
+            Report { path: "/api/v1/certificates", aspect: Aspect::Certificates, table, fails: |_| false };
+        self.target.print(&report, WatchArgs::default())
     }
 }
 

@@ -8,11 +8,11 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use portcullis_telemetry::version;
 
-use super::arguments::arguments;
+use super::arguments::{arguments, is_plugin};
 use super::output::print_error;
 use super::{
-    ca, certs, check, demo, diff, explain, generation, hosts, manual, migrate, mistakes, policy, problems,
-    proxy, restart, serve, status, tickets, trust,
+    ca, certs, check, demo, diff, explain, generation, hosts, manual, migrate, mistakes, own_container,
+    policy, problems, proxy, restart, serve, status, tickets, trust,
 };
 
 /// A TLS ingress gateway with dynamic certificates
@@ -64,7 +64,12 @@ fn without_values_of_variables(command: clap::Command) -> clap::Command {
 }
 
 fn parse() -> Result<Command, ExitCode> {
-    let (mut definition, arguments) = (without_values_of_variables(Cli::command()), arguments());
+    let arguments = arguments();
+    let mut definition =
+        own_container::with_defaults(without_values_of_variables(Cli::command()), &arguments);
+    if is_plugin(&arguments) {
+        definition = definition.bin_name("kubectl portcullis");
+    }
     let matches = definition.try_get_matches_from_mut(&arguments);
     let error = match matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches)) {
         Ok(cli) => return Ok(cli.command),

@@ -6,9 +6,11 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::Value;
 
-use super::admin::{AdminArgs, AdminError, encoded};
+use super::admin::encoded;
+use super::cluster::comparison::Aspect;
 use super::fields::{list, repair, state, string};
 use super::output::{Text, colors};
+use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::Table;
 
 /// Show the steps that a request for a URL would take, without sending it
@@ -28,7 +30,7 @@ pub struct ExplainArgs {
     #[arg(long, value_name = "ADDRESS")]
     pub client: Option<IpAddr>,
     #[command(flatten)]
-    pub admin: AdminArgs,
+    target: TargetArgs,
 }
 
 impl ExplainArgs {
@@ -38,15 +40,9 @@ impl ExplainArgs {
         let mut path = format!("/api/v1/explain?url={}&method={}", encoded(&self.url), encoded(&self.method));
         path.extend(self.client.map(|client| format!("&client={client}")));
         path.extend(self.header.iter().map(|header| format!("&header={}", encoded(header))));
-        let answer = match self.admin.get(&path) {
-            Err(AdminError::Usage(message)) => {
-                errln!("error: {message}");
-                return Ok(2.into());
-            }
-            answer => answer?,
-        };
-        self.admin.print(&answer, table)?;
-        Ok(u8::from(answer["state"] == "fails").into())
+        let fails = |answer: &Value| answer["state"] == "fails";
+        self.target
+            .print(&Report { path: &path, aspect: Aspect::Steps, table: &table, fails }, WatchArgs::default())
     }
 }
 

@@ -6,11 +6,12 @@ use clap::Args;
 use serde_json::Value;
 
 use super::admin::{Output, encoded};
+use super::cluster::comparison::Aspect;
 use super::fields::{list, number, share, state, string};
 use super::output::{Text, colors};
 use super::ports;
+use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::Table;
-use super::watch::WatchArgs;
 
 /// List the hosts and the TCP and UDP services of a running gateway with their state, the worst first
 #[derive(Args, Clone, Debug)]
@@ -24,21 +25,23 @@ pub struct HostsArgs {
     #[arg(long, conflicts_with = "all")]
     pub routes: bool,
     #[command(flatten)]
-    pub report: WatchArgs,
+    watch: WatchArgs,
+    #[command(flatten)]
+    target: TargetArgs,
 }
 
 impl HostsArgs {
     /// # Errors
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let group = !self.all && self.report.admin.output == Output::Table;
+        let group = !self.all && self.target.admin.output == Output::Table;
         let search = encoded(self.search.as_deref().unwrap_or_default());
-        if self.routes {
-            self.report.print(&format!("/api/v1/hosts?q={search}"), route_table)?;
+        let (path, aspect, table): (_, _, fn(&Value) -> Text) = if self.routes {
+            (format!("/api/v1/hosts?q={search}"), Aspect::Routes, route_table)
         } else {
-            self.report.print(&format!("/api/v1/verdicts?group={group}&q={search}"), table)?;
-        }
-        Ok(ExitCode::SUCCESS)
+            (format!("/api/v1/verdicts?group={group}&q={search}"), Aspect::Hosts, table)
+        };
+        self.target.print(&Report { path: &path, aspect, table: &table, fails: |_| false }, self.watch)
     }
 }
 

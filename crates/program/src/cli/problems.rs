@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::Value;
 
+use super::cluster::comparison::Aspect;
 use super::fields::{list, number, repair, state, string};
 use super::output::{Text, Tone, colors};
+use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Table};
-use super::watch::WatchArgs;
 
 /// List the problems of a running gateway with their repairs, the worst first
 ///
@@ -16,19 +17,24 @@ use super::watch::WatchArgs;
 #[derive(Args, Clone, Debug)]
 pub struct ProblemsArgs {
     #[command(flatten)]
-    pub report: WatchArgs,
+    watch: WatchArgs,
+    #[command(flatten)]
+    target: TargetArgs,
 }
 
 impl ProblemsArgs {
     /// # Errors
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let answer = self.report.print("/api/v1/problems", table)?;
-        let fails = answer["not_ready_because"].is_string()
-            || list(&answer, "problems").iter().any(|problem| problem["state"] == "fails")
-            || list(&answer, "diagnostics").iter().any(|diagnostic| diagnostic["severity"] == "error");
-        Ok(u8::from(fails).into())
+        let report = Report { path: "/api/v1/problems", aspect: Aspect::Problems, table: &table, fails };
+        self.target.print(&report, self.watch)
     }
+}
+
+fn fails(answer: &Value) -> bool {
+    answer["not_ready_because"].is_string()
+        || list(answer, "problems").iter().any(|problem| problem["state"] == "fails")
+        || list(answer, "diagnostics").iter().any(|diagnostic| diagnostic["severity"] == "error")
 }
 
 fn table(answer: &Value) -> Text {

@@ -6,17 +6,21 @@ use clap::Args;
 use portcullis_telemetry::version;
 use serde_json::Value;
 
-use super::admin::{AdminArgs, Output};
+use super::cluster::comparison::Aspect;
 use super::fields::{list, number, string};
 use super::output::{Text, Tone, colors};
 use super::ports;
+use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Table};
 
 /// Show the status of a running gateway: readiness, generation, pending restarts, ports
 #[derive(Args, Clone, Debug)]
 pub struct StatusArgs {
+    /// Only check the readiness of one gateway, as a probe does; exits with 1 if it is not ready
+    #[arg(long, conflicts_with = "ClusterArgs")]
+    ready: bool,
     #[command(flatten)]
-    pub admin: AdminArgs,
+    target: TargetArgs,
 }
 
 impl StatusArgs {
@@ -25,17 +29,22 @@ impl StatusArgs {
     /// # Errors
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let answer = self.admin.get("/api/v1/status")?;
-        // Older versions do not have this path.
+        if self.ready {
+            let reply = self.target.admin.request("/readyz")?;
+            outln!("{}", reply.excerpt());
+            return Ok(u8::from(!reply.status.is_success()).into());
+        }
+        let table = &|answer: &Value| report(answer, &self.ports(), colors());
+        let report = Report { path: "/api/v1/status", aspect: Aspect::Status, table, fails: |_| false };
+        self.target.print(&report, WatchArgs::default())
+    }
+
+    /// Empty for a cluster, and for older versions, which do not have this path.
+    fn ports(&self) -> Text {
         let path = format!("/api/v1/ports?limit={}", ports::LIMIT);
-        let all = (self.admin.output == Output::Table)
-            .then(|| self.admin.get(&path).ok())
-            .flatten()
-            .unwrap_or_default();
-        let ports =
-            ports::table(list(&all, "ports"), number(&all, "rows").saturating_sub(ports::LIMIT as u64));
-        self.admin.print(&answer, |answer| report(answer, &ports, colors()))?;
-        Ok(ExitCode::SUCCESS)
+        let all = (!self.target.cluster.is_used()).then(|| self.target.admin.get(&path).ok());
+        let all = all.flatten().unwrap_or_default();
+        ports::table(list(&all, "ports"), number(&all, "rows").saturating_sub(ports::LIMIT as u64))
     }
 }
 

@@ -113,6 +113,9 @@ pub struct SocketRequest {
     pub address: SocketAddr,
     /// Requested number of sockets.
     pub sockets: usize,
+    /// Another gateway may listen on the address too.
+    #[serde(default)]
+    pub is_shared: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -120,6 +123,7 @@ pub struct SocketRequest {
 pub enum Port {
     HttpPort,
     HttpsPort,
+    RedirectPort,
     MeshPort,
     HbonePort,
     AdminPort,
@@ -163,7 +167,7 @@ impl Port {
     /// Whether clients of the routes connect to it. Such a port listens only once a generation can serve.
     pub const fn is_for_traffic(self) -> bool {
         match self {
-            Self::HttpPort | Self::HttpsPort | Self::MeshPort | Self::HbonePort => true,
+            Self::HttpPort | Self::HttpsPort | Self::RedirectPort | Self::MeshPort | Self::HbonePort => true,
             Self::AdminPort | Self::CaPort | Self::CaBundlePort | Self::WebhookPort => false,
         }
     }
@@ -172,6 +176,7 @@ impl Port {
         match self {
             Self::HttpPort => "http-port",
             Self::HttpsPort => "https-port",
+            Self::RedirectPort => "redirect-port",
             Self::MeshPort => "mesh-port",
             Self::HbonePort => "hbone-port",
             Self::AdminPort => "admin-port",

@@ -121,7 +121,7 @@ impl Sockets {
         self.activated = others;
         let sockets = if !activated.is_empty() {
             activated.into_iter().map(|activated| activated.socket).collect()
-        } else if self.listens_beside(wanted.address) {
+        } else if wanted.is_shared || self.listens_beside(wanted.address) {
             reserve(wanted.address, wanted.sockets)?
         } else {
             bind(wanted.address, wanted.sockets)?
@@ -135,7 +135,7 @@ impl Sockets {
         if socket_acceptconn(first)? {
             return Ok(());
         }
-        if self.listens_beside(first.local_addr()?) { start(first) } else { claim(first) }
+        if wanted.is_shared || self.listens_beside(first.local_addr()?) { start(first) } else { claim(first) }
     }
 
     /// Whether the gateway already listens on an overlapping address with the same port, such as `::` and
@@ -178,6 +178,7 @@ fn is_for(activated: &ActivatedSocket, wanted: &SocketRequest) -> bool {
     let ports = [
         Port::HttpPort,
         Port::HttpsPort,
+        Port::RedirectPort,
         Port::MeshPort,
         Port::HbonePort,
         Port::AdminPort,
@@ -201,7 +202,7 @@ mod tests {
     use super::*;
 
     fn listener(port: Port, address: SocketAddr, sockets: usize) -> SocketRequest {
-        SocketRequest { port, address, sockets }
+        SocketRequest { port, address, sockets, is_shared: false }
     }
 
     const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);

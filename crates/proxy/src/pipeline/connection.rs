@@ -33,6 +33,8 @@ pub struct ClientConnection {
     pub peer: SocketAddr,
     pub info: ConnectionInfo,
     pub site: SiteKey,
+    /// It arrived at `redirect-port`.
+    pub only_redirects: bool,
     /// `None` over plain HTTP.
     pub tls: Option<ServedIdentity>,
     /// Set at a waypoint: the tunnel that carries the connection.
@@ -86,6 +88,7 @@ impl ClientConnection {
             peer,
             info,
             site,
+            only_redirects: false,
             tls,
             tunnel: None,
             subrequest: None,

@@ -56,6 +56,7 @@ pub fn select(
         let removal =
             reservations.as_ref().map_or(Ok(()), |all| reserved::remove(request, snapshot, all, context));
         if snapshot.has_logins
+            && !context.connection.only_redirects
             && let Some(due) = logins::intercept(request, snapshot, context)?
         {
             return Ok(Selection::NeedsFilters(due));
@@ -128,6 +129,9 @@ fn find(
     if is_visitor {
         local::answer_health_check(view)?;
         local::answer_acme_challenge(view)?;
+        if connection.only_redirects {
+            return Err(redirects::of_redirect_port(view));
+        }
         misdirected::check(view)?;
     }
     if let Some(due) = listener::check(view, context)? {

@@ -50,6 +50,8 @@ use crate::pipeline::connection::ClientConnection;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerKind {
     Http,
+    /// Plain HTTP that is only redirected to HTTPS.
+    Redirect,
     Tls(TlsPort),
     /// HBONE tunnels.
     Hbone,
@@ -132,9 +134,10 @@ pub async fn serve(
     connection.set_task().await;
     let settings = worker.state.settings();
     let has_header = match kind {
-        ListenerKind::Http | ListenerKind::Tls(TlsPort::Https) | ListenerKind::Gateway(_) => {
-            settings.use_proxy_protocol
-        }
+        ListenerKind::Http
+        | ListenerKind::Redirect
+        | ListenerKind::Tls(TlsPort::Https)
+        | ListenerKind::Gateway(_) => settings.use_proxy_protocol,
         ListenerKind::Tls(TlsPort::Mesh) | ListenerKind::Hbone => false,
         ListenerKind::Tcp(port) => worker.tcp_service(port).is_some_and(|service| service.reads_header),
     };
@@ -153,7 +156,7 @@ pub async fn serve(
     let drain = worker.drain.watch_for(connection.clone());
     let destination = proxied.map(|proxied| proxied.destination);
     let (site, tls) = match kind {
-        ListenerKind::Http => (SiteKey::Http, None),
+        ListenerKind::Http | ListenerKind::Redirect => (SiteKey::Http, None),
         ListenerKind::Tls(port) => (SiteKey::Https, Some(port)),
         ListenerKind::Gateway(address) => {
             let site = SiteKey::Own(address);
@@ -180,6 +183,7 @@ pub async fn serve(
             ClientConnection::new(worker.pipeline.clone(), peer, port, None).at(site).on(connection);
         // If the client connected to port 443 of the load balancer, TLS was terminated there.
         client.set_secure(port == Some(443));
+        client.only_redirects = kind == ListenerKind::Redirect;
         let serving = http1::serve(ClientStream::Plain(stream), &client, &worker.state.deadlines, drain);
         if let Some((stream, read)) = serving.await.filter(|_| settings.use_http2) {
             let drain = worker.drain.watch_for(connection.clone());

@@ -3,11 +3,13 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::rc::Rc;
+use std::time::Duration;
 
 use portcullis_net::drain::Closing;
 use portcullis_net::quic::EndpointSocket;
 use portcullis_snapshot::shared::Shared;
 use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::oneshot;
 
 use super::accept::AcceptLoop;
 use super::connection::ListenerKind;
@@ -31,17 +33,21 @@ pub enum Command {
     CloseUdp(SocketAddr),
     /// Serves HTTP/3, with certificates from these snapshots.
     ListenQuic(EndpointSocket, Shared),
-    /// Stops accepting connections. The worker exits when all open connections have closed.
-    Drain(Closing),
+    /// Reports whether a connection has been busy for this time.
+    FindBusy(Duration, oneshot::Sender<bool>),
+    /// Makes each connection close after its next request, also those that are still accepted.
+    Retire,
+    /// Stops accepting connections. The worker exits when all open connections have closed, or after this time.
+    Drain(Closing, Duration),
 }
 
-/// Executes `commands` until the worker drains.
-pub async fn listen(worker: &Rc<Worker>, mut commands: UnboundedReceiver<Command>) -> io::Result<()> {
+/// Executes `commands` until the worker drains. Returns the time limit for that.
+pub async fn listen(worker: &Rc<Worker>, mut commands: UnboundedReceiver<Command>) -> io::Result<Duration> {
     let mut open: Vec<AcceptLoop> = Vec::new();
     let mut datagrams: Vec<Datagrams> = Vec::new();
     let queues = QueueBudget::new(worker.state.journal.stats.clone());
     let quic = QuicEndpoints::default();
-    let closing = loop {
+    let (closing, limit) = loop {
         match commands.recv().await {
             Some(Command::Listen(WorkerListener { socket, kind })) => {
                 open.push(AcceptLoop::start(worker, socket, kind)?);
@@ -56,9 +62,15 @@ pub async fn listen(worker: &Rc<Worker>, mut commands: UnboundedReceiver<Command
             }
             Some(Command::CloseUdp(address)) => datagrams.retain(|it| it.address != address),
             Some(Command::ListenQuic(socket, snapshots)) => quic.start(worker, socket, snapshots)?,
-            Some(Command::Drain(closing)) => break closing,
+            Some(Command::FindBusy(time, reply)) => {
+                let state = &worker.state;
+                let _ = reply
+                    .send(state.budgets.connections.is_any_busy_since(state.deadlines.now().before(time)));
+            }
+            Some(Command::Retire) => worker.drain.start(),
+            Some(Command::Drain(closing, limit)) => break (closing, limit),
             // The sender is dropped only when the process exits.
-            None => break Closing::All,
+            None => break (Closing::All, Duration::ZERO),
         }
     };
     if closing != Closing::All {
@@ -69,5 +81,5 @@ pub async fn listen(worker: &Rc<Worker>, mut commands: UnboundedReceiver<Command
     }
     drop(datagrams);
     quic.stop_accepting(worker, &closing).await;
-    Ok(())
+    Ok(limit)
 }

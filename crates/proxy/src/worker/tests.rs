@@ -64,7 +64,7 @@ fn opens_and_closes_listeners_at_runtime() {
     assert!(is_served(&mut TcpStream::connect(second).unwrap()));
 
     drop(early);
-    commands.send(Command::Drain(Closing::All)).ok().unwrap();
+    commands.send(Command::Drain(Closing::All, std::time::Duration::from_secs(240))).ok().unwrap();
     worker.join().unwrap().unwrap();
     assert!(TcpStream::connect(second).is_err());
 }

@@ -1,7 +1,7 @@
 //! ConfigMap keys of ingress-nginx.
 
 use super::Rule::{self, Expects, Firewall, NotNeeded, Snippet, UnrelatedSnippet, Unsupported};
-use super::Treatment;
+use super::{Treatment, snippet};
 use crate::field::Unit;
 use crate::value::{Raw, Scalar};
 
@@ -18,6 +18,7 @@ pub(super) fn alias(key: &str, value: &Raw) -> Option<Treatment> {
         "worker-processes" => ("workers", text.to_owned()),
         // 0 means the limit of open files.
         "max-worker-connections" if text != "0" => ("max-connections", text.to_owned()),
+        "http-snippet" => return snippet::with_redirect_port(text),
         "large-client-header-buffers" => ("client-max-header-bytes", buffers(text)?.to_string()),
         _ => return None,
     };

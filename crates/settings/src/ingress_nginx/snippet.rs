@@ -1,6 +1,7 @@
 //! nginx configuration in ConfigMap keys, which is never executed. If it may restrict access, all routes are closed.
 
 use super::Treatment;
+use crate::value::Raw;
 
 /// Directives that do not restrict access. Names can end with `*`.
 const HARMLESS: &[&str] = &[
@@ -62,6 +63,51 @@ pub(super) fn treatment(snippet: &str) -> Treatment {
         why += &format!("; also ignored: `{}`", others.join("`, `"));
     }
     Treatment::Unenforced(why.into())
+}
+
+/// Converts the first `server` block that only redirects to HTTPS, as in the layout of ingress-nginx for AWS. `None`
+/// without one.
+pub(super) fn with_redirect_port(snippet: &str) -> Option<Treatment> {
+    let (mut words, mut block, mut start, mut depth) = (Words(snippet), Vec::new(), 0, 0_usize);
+    while let Some(word) = words.next() {
+        block.push(word);
+        depth = (depth + usize::from(word == "{")).saturating_sub(usize::from(word == "}"));
+        if depth > 0 || !matches!(word, "}" | ";") {
+            continue;
+        }
+        if let Some((port, code)) = redirect(&block) {
+            let set = |key, value: u16| Treatment::SameAs(key, Raw::Text(value.to_string()));
+            let mut all = vec![set("redirect-port", port), set("redirect-port-code", code)];
+            let rest = format!("{}\n{}", snippet.get(..start)?, words.0);
+            all.extend(Words(&rest).next().map(|_| treatment(&rest)));
+            return Some(Treatment::Several(all));
+        }
+        block.clear();
+        start = snippet.len() - words.0.len();
+    }
+    None
+}
+
+/// The port and the status code, if `block` is such a server.
+fn redirect(block: &[&str]) -> Option<(u16, u16)> {
+    let (mut port, mut code) = (None, None);
+    for directive in block.strip_prefix(&["server", "{"])?.split(|word| matches!(*word, "{" | "}" | ";")) {
+        match directive {
+            ["listen", address, options @ ..] if !options.contains(&"ssl") => {
+                let number = address.rsplit(':').next()?.parse().ok()?;
+                (*port.get_or_insert(number) == number).then_some(())?;
+            }
+            ["return", status, "https://$host$request_uri" | "https://$http_host$request_uri"] => {
+                code = status.parse().ok().filter(|status| matches!(status, 301 | 302 | 303 | 307 | 308));
+            }
+            // The load balancer sends only plain HTTP to this port.
+            ["if", condition @ ..] if condition.concat().starts_with("($http_x_forwarded_proto") => {}
+            [] | ["server_name", ..] | ["location", "/"] => {}
+            [name, ..] if is_harmless(name) => {}
+            _ => return None,
+        }
+    }
+    port.zip(code)
 }
 
 /// The reason for which a snippet is ignored, with its directives.
@@ -184,6 +230,32 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_server_that_only_redirects_becomes_a_port() {
+        let set = |key, value: &str| Treatment::SameAs(key, Raw::Text(value.into()));
+        let port = [set("redirect-port", "2443"), set("redirect-port-code", "301")];
+        let answer = "return 301 https://$host$request_uri;";
+        for inside in [
+            format!("listen 2443; {answer}"),
+            format!(
+                "listen 2443 proxy_protocol; listen [::]:2443; server_tokens off; location / {{ {answer} }}"
+            ),
+            format!("listen 2443; if ( $http_x_forwarded_proto != 'https' ) {{ {answer} }}"),
+        ] {
+            let server = format!("# TLS ends earlier\nserver {{ {inside} }}");
+            assert_eq!(with_redirect_port(&server), Some(Treatment::Several(port.to_vec())), "{inside}");
+            let beside = [&port[..], &[treatment("deny all; gzip on;")]].concat();
+            assert_eq!(
+                with_redirect_port(&format!("deny all;\n{server} gzip on;")),
+                Some(Treatment::Several(beside))
+            );
+        }
+        for inside in ["listen 2443 ssl;", "listen 1; listen 2;", "listen 2443; deny all;", "server_name a;"]
+        {
+            assert_eq!(with_redirect_port(&format!("server {{ {inside} {answer} }}")), None, "{inside}");
+        }
+    }
+
     proptest! {
         #[test]
         fn finds_directives_after_harmless_ones(before in "(add_header a 'b;c'; |map a b \\{ c d; \\} |# x;\n){0,5}") {
@@ -194,7 +266,7 @@ mod tests {
 
         #[test]
         fn never_panics(snippet in "[a-z\"'\\\\{};# \nü]{0,60}") {
-            let _ = unsafe_to_ignore(&snippet);
+            let _ = (unsafe_to_ignore(&snippet), with_redirect_port(&snippet));
         }
     }
 }

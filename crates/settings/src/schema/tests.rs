@@ -105,6 +105,8 @@ fn lists_settings_that_require_a_restart() {
         "mesh-port",
         "mesh-root-namespace",
         "pem-namespace",
+        "redirect-port",
+        "share-ports",
         "source",
         "ssl-session-ticket-secret",
         "state-dir",

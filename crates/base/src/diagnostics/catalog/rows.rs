@@ -228,6 +228,7 @@ topics! {
         CertificateExpired: "The certificate has expired.", "Renew it.";
         CertificateExpiring: "The certificate expires soon.", "Renew it.";
         CertificateInvalid: "A certificate cannot be decoded.", "Replace it.";
+        CertificateLoaded: "A Normal Event: the first certificate of a Secret is served.", "Nothing.";
         CertificateMissing: "There is a key, but no certificate.", "Add the certificate in PEM.";
         CertificateNotIssued: "An automatic certificate could not be issued.",
             "Remove the cause in the message; see [ACME](acme.md).";
@@ -235,6 +236,7 @@ topics! {
         CertificateRejected: "Clients reject a certificate since it replaced another one.",
             "Restore the previous one, or [correct the new one](troubleshooting.md#clients-reject-a-new-certificate).";
         CertificateRevoked: "The CA has revoked the certificate.", "Replace it.";
+        CertificateRotated: "A Normal Event: a new certificate has replaced another one.", "Nothing.";
         CertificateUnknown: "The OCSP responder does not know the certificate.",
             "Check its chain, or wait if it is new.";
         CrlFailed: "The certificate cannot be checked against its CRL.", "Check the connection to its CA.";
@@ -396,6 +398,7 @@ topics! {
             "[Restore it](ca-trust.md#backup-and-restore).";
     }
     "Settings and operation" {
+        AddressNotPublished: "Ingresses get no address in their status.", "Check `publish-service` and its load balancer.";
         BackendLimit: "Requests were refused, because their backend had too many in flight.", "Check whether it hangs.";
         CompressionSkipped: "Responses were sent without compression to save memory.",
             "Raise the memory limit, or add replicas.";

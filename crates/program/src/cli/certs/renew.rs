@@ -9,9 +9,13 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::state_files;
+use portcullis_kube::Collection;
 use portcullis_settings::Settings;
+use portcullis_settings::load::ConfigMapSettings;
 use portcullis_sources::acme::{self, Storage, Subject};
+use serde_json::Value;
 
+use crate::cli::own_container;
 use crate::cli::tickets::secret_name;
 
 /// Have a running gateway order a new ACME certificate for a host
@@ -49,7 +53,13 @@ impl RenewArgs {
     }
 
     async fn renew(&self) -> anyhow::Result<()> {
-        let (state_dir, acme_secret) = (self.state_dir.clone(), self.acme_secret.clone());
+        let own =
+            if self.state_dir.is_none() && self.acme_secret.is_none() { own_settings().await? } else { None };
+        let Settings { state_dir, acme_secret, .. } = own.unwrap_or_else(|| Settings {
+            state_dir: self.state_dir.clone(),
+            acme_secret: self.acme_secret.clone(),
+            ..Settings::default()
+        });
         let api = if acme_secret.is_some() {
             Some(portcullis_kube::connect(self.kubeconfig.as_deref()).await?)
         } else {
@@ -71,6 +81,20 @@ impl RenewArgs {
         }
         Ok(())
     }
+}
+
+/// Those of the gateway in this container, with its ConfigMap.
+async fn own_settings() -> anyhow::Result<Option<Settings>> {
+    let Some(mut inputs) = own_container::gateway_inputs() else { return Ok(None) };
+    let settings = inputs.load()?.settings;
+    if let Some(name) = settings.configmap.filter(|_| settings.source.capabilities().api_server) {
+        // The gateway may list it, but not get it.
+        let path = Collection::new(&["v1"], "configmaps").single(&name).path(&[]);
+        let found: Value = serde_json::from_slice(&portcullis_kube::connect(None).await?.get(&path).await?)?;
+        let data = found.pointer("/items/0/data").cloned().map(serde_json::from_value).transpose()?;
+        inputs.config_map = data.map(|data| ConfigMapSettings { name, data });
+    }
+    Ok(Some(inputs.load()?.settings))
 }
 
 /// A write replaces the file, so the gateway could not read what another user has written.

@@ -149,14 +149,13 @@ const FLAGS: &[(&str, &str, &str)] = &[
     ),
     (
         QUERIES,
-        "-p --port --admin-port --address --host --url --server",
+        "-p --port --admin-port --address --host --url",
         "name the admin port of the gateway with --admin ADDRESS",
     ),
     (
-        QUERIES,
-        "-n --namespace -A --all-namespaces --context --kubeconfig",
-        "this command queries one gateway: run it in the pod with kubectl exec, or use \
-         kubectl port-forward and --admin",
+        "restart",
+        "-n --namespace -A --all-namespaces --context --kubeconfig --cluster",
+        "this command signals one gateway: run it in each pod with kubectl exec",
     ),
     ("explain", "-k -v -i -I -L -s", "explain sends no request, and has only -X and -H of curl"),
 ];

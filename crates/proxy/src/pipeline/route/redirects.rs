@@ -80,6 +80,20 @@ pub fn to_https(view: &RouteView<'_>, rules: &Host, route: &Route) -> Result<(),
     }
 }
 
+/// The response to each request on `redirect-port`.
+#[cold]
+pub fn of_redirect_port(view: &RouteView<'_>) -> Box<Refusal> {
+    let target = view.request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
+    let location = view.request.origin().0.map(|host| format!("https://{host}{target}"));
+    match location.and_then(|location| HeaderValue::try_from(location).ok()) {
+        Some(location) => {
+            let status = Redirect::status(view.settings().redirect_port_code);
+            Refusal::ready(responses::redirect(status, location), Reason::HttpsRedirect)
+        }
+        None => Refusal::bad_request("the request has no Host header"),
+    }
+}
+
 /// Reports a peer that is not trusted, but sent `X-Forwarded-Proto: https` in a request that is redirected to HTTPS:
 /// probably a load balancer, behind which the redirect loops.
 fn report_untrusted(view: &RouteView<'_>) {

@@ -1,0 +1,64 @@
+//! Records the Helm release as the owner of GatewayClasses that a user has created in its place.
+//!
+//! The chart cannot create a class before the CRDs exist, and `helm upgrade` refuses an object of the same name that
+//! lacks these marks.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Client, Error};
+use portcullis_store::objects::{Kind, ObjectName};
+use serde_json::json;
+use tokio::time::timeout;
+
+use super::api::{REQUEST, api_resource, objects};
+use super::wanted::DesiredStatus;
+
+const RELEASE: &str = "meta.helm.sh/release-name";
+
+#[derive(Default)]
+pub(super) struct Adoption {
+    /// The uids of the classes that need no further attempt.
+    done: HashSet<Arc<str>>,
+}
+
+impl Adoption {
+    pub async fn reconcile(&mut self, client: &Client, wanted: &DesiredStatus) {
+        let Some(release) = &wanted.settings.helm_release else { return };
+        let ours = wanted.gateway_assessments.classes.keys().filter_map(|name| wanted.classes.get(name));
+        for class in
+            ours.filter(|it| wanted.settings.helm_gateway_classes.iter().any(|name| **name == *it.name.name))
+        {
+            if self.done.contains(&class.uid) {
+                continue;
+            }
+            match timeout(REQUEST, adopt(client, class.api_version, &class.name.name, release)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(Error::Api(status))) if status.code == 403 => {
+                    tracing::warn!(class = %class.name, message = status.message, "cannot record the Helm release of a GatewayClass");
+                }
+                Ok(Err(_)) | Err(_) => continue,
+            }
+            self.done.insert(class.uid.clone());
+        }
+    }
+}
+
+async fn adopt(client: &Client, api_version: &str, name: &str, release: &ObjectName) -> Result<(), Error> {
+    let classes = objects(client, &api_resource(Kind::GatewayClass, api_version), "");
+    let found =
+        classes.list_metadata(&ListParams::default().fields(&format!("metadata.name={name}"))).await?;
+    for metadata in found.items.into_iter().map(|class| class.metadata) {
+        if metadata.annotations.is_none_or(|annotations| !annotations.contains_key(RELEASE)) {
+            let marks = json!({ "metadata": {
+                "resourceVersion": metadata.resource_version,
+                "labels": { "app.kubernetes.io/managed-by": "Helm" },
+                "annotations": { RELEASE: *release.name, "meta.helm.sh/release-namespace": *release.namespace },
+            }});
+            classes.patch(name, &PatchParams::default(), &Patch::Merge(marks)).await?;
+            tracing::info!(class = name, %release, "recorded the Helm release as the owner of a GatewayClass");
+        }
+    }
+    Ok(())
+}

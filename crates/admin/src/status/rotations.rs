@@ -1,0 +1,74 @@
+//! New certificates that wait for their Event.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::fair_queue::in_turns;
+use portcullis_store::objects::ObjectName;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::Instant;
+
+/// How long a replica keeps them while it is not the leader. Covers an election.
+const KEPT: Duration = Duration::from_secs(30);
+
+pub struct Rotation {
+    /// The object that gets the Event.
+    pub object: ObjectRef,
+    pub secret: ObjectName,
+    pub serial: String,
+    pub not_after: String,
+    /// The serial number of the replaced certificate.
+    pub previous: Option<String>,
+}
+
+pub(super) struct PendingRotations {
+    new: UnboundedReceiver<Vec<Rotation>>,
+    /// Only the newest one of an object and its Secret waits.
+    waiting: BTreeMap<Key, (Instant, Diagnostic)>,
+}
+
+pub(super) type Key = (ObjectRef, ObjectName);
+
+impl PendingRotations {
+    pub fn new(new: UnboundedReceiver<Vec<Rotation>>) -> Self {
+        Self { new, waiting: BTreeMap::new() }
+    }
+
+    pub fn receive(&mut self, is_leader: bool) {
+        while let Ok(rotations) = self.new.try_recv() {
+            for rotation in rotations {
+                let notice = notice(&rotation);
+                self.waiting.insert((rotation.object, rotation.secret), (Instant::now(), notice));
+            }
+        }
+        self.waiting.retain(|_, (since, _)| is_leader || since.elapsed() < KEPT);
+    }
+
+    /// At most `count`. Namespaces take turns.
+    pub fn first(&self, count: usize) -> Vec<(Key, Diagnostic)> {
+        let all = in_turns(&self.waiting, |((object, _), _)| object.namespace.clone());
+        all.take(count).map(|(key, (_, notice))| (key.clone(), notice.clone())).collect()
+    }
+
+    pub fn remove(&mut self, key: &Key) {
+        self.waiting.remove(key);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+}
+
+fn notice(Rotation { secret, serial, not_after, previous, .. }: &Rotation) -> Diagnostic {
+    let message = format!("Serving certificate {serial} of Secret {secret}, valid until {not_after}");
+    match previous {
+        Some(old) => Diagnostic::general(
+            Severity::Info,
+            "",
+            "CertificateRotated",
+            format!("{message}, in place of {old}."),
+        ),
+        None => Diagnostic::general(Severity::Info, "", "CertificateLoaded", format!("{message}.")),
+    }
+}

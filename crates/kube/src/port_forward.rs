@@ -1,0 +1,23 @@
+//! Connections to a port of a pod through the API server, as with `kubectl port-forward`.
+
+use k8s_openapi::api::core::v1::Pod;
+use portcullis_base::names::object::ObjectName;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::{Api, ApiError};
+
+impl Api {
+    /// Returns the connection, and a future with the error of the node, such as a refused connection.
+    pub async fn forward_port(
+        &self,
+        pod: &ObjectName,
+        port: u16,
+    ) -> Result<
+        (impl AsyncRead + AsyncWrite + Unpin + use<>, impl Future<Output = Option<String>> + use<>),
+        ApiError,
+    > {
+        let pods = kube::Api::<Pod>::namespaced(self.client.clone(), &pod.namespace);
+        let mut forwarder = pods.portforward(&pod.name, &[port]).await?;
+        forwarder.take_stream(port).zip(forwarder.take_error(port)).ok_or(ApiError::Unreadable)
+    }
+}

@@ -1,0 +1,84 @@
+//! `accept-while-draining`: the time between `SIGTERM` and the closing of the ports.
+//!
+//! No other pod can take over a host port, so the generation serves normally while long requests keep it alive anyway.
+//! Then it retires its idle connections, and closes the ports last.
+
+use std::time::Duration;
+
+use portcullis_net::drain::LAST_REQUEST;
+use tokio::time::Instant;
+
+/// A connection that has been busy for this time has a long request.
+pub const LONG: Duration = Duration::from_secs(1);
+/// Time without a long request before the next phase. It covers a client that opens its stream again at once.
+const QUIET: Duration = Duration::from_millis(1500);
+/// The ports close this long before the timeout, so that their last requests can finish.
+const LAST: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(100);
+
+pub struct Lingering {
+    started: Instant,
+    checked: Instant,
+    last_long: Instant,
+    retired: Option<Instant>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    Serve,
+    Retire,
+    Close,
+}
+
+impl Lingering {
+    pub fn new(now: Instant) -> Self {
+        Self { started: now, checked: now, last_long: now, retired: None }
+    }
+
+    pub fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// The time for the next [`Self::step`].
+    pub fn due(&self) -> Instant {
+        self.checked + INTERVAL
+    }
+
+    pub fn step(&mut self, has_long_request: bool, timeout: Duration, now: Instant) -> Step {
+        self.checked = now;
+        if has_long_request {
+            self.last_long = now;
+        }
+        let (is_quiet, left) = (now >= self.last_long + QUIET, timeout.saturating_sub(now - self.started));
+        match self.retired {
+            _ if left <= LAST => Step::Close,
+            Some(retired) if is_quiet && now >= retired + LAST_REQUEST => Step::Close,
+            None if is_quiet || left <= LAST + LAST_REQUEST => {
+                self.retired = Some(now);
+                Step::Retire
+            }
+            _ => Step::Serve,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The steps other than `Serve`, with their times. All numbers are tenths of a second.
+    fn steps(has_long_request: impl Fn(u32) -> bool) -> Vec<(u32, Step)> {
+        let start = Instant::now();
+        let mut lingering = Lingering::new(start);
+        let step = |at| (at, lingering.step(has_long_request(at), INTERVAL * 300, start + INTERVAL * at));
+        (1..400).map(step).filter(|(_, step)| *step != Step::Serve).take(2).collect()
+    }
+
+    #[test]
+    fn ports_close_after_the_last_long_request_or_just_before_the_timeout() {
+        assert_eq!(steps(|_| false), [(15, Step::Retire), (35, Step::Close)]);
+        assert_eq!(steps(|at| at <= 100), [(115, Step::Retire), (135, Step::Close)]);
+        assert_eq!(steps(|at| at % 50 > 10), [(275, Step::Retire), (295, Step::Close)]);
+        assert_eq!(steps(|at| (30..=100).contains(&at)), [(15, Step::Retire), (115, Step::Close)]);
+    }
+}

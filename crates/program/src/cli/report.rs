@@ -1,0 +1,112 @@
+//! Prints a report of one gateway or of all replicas in a cluster, once or whenever it changes.
+
+use std::io;
+use std::process::ExitCode;
+use std::thread::sleep;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::admin::{AdminArgs, AdminError, Output};
+use super::cluster::comparison::{Aspect, Comparison};
+use super::cluster::{Cluster, ClusterArgs};
+use super::output::Text;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The gateway that a command asks.
+#[derive(Args, Clone, Debug)]
+#[command(mut_arg("admin", |arg| arg.conflicts_with("ClusterArgs")))]
+pub struct TargetArgs {
+    #[command(flatten)]
+    pub admin: AdminArgs,
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+}
+
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub struct WatchArgs {
+    /// Print again after each change, until interrupted; JSON has one line each time
+    #[arg(short, long)]
+    pub watch: bool,
+}
+
+pub struct Report<'a> {
+    /// On the admin port.
+    pub path: &'a str,
+    /// What replicas must agree on.
+    pub aspect: Aspect,
+    pub table: &'a dyn Fn(&Value) -> Text,
+    /// Whether the command exits with 1.
+    pub fails: fn(&Value) -> bool,
+}
+
+enum Answer {
+    One(Value),
+    Replicas(Comparison),
+}
+
+impl TargetArgs {
+    /// After its first answer, a watch continues while the gateway does not respond.
+    pub fn print(&self, report: &Report<'_>, WatchArgs { watch }: WatchArgs) -> anyhow::Result<ExitCode> {
+        let cluster = self.cluster.is_used().then(|| Cluster::connect(&self.cluster)).transpose()?;
+        let ask = || match &cluster {
+            Some(cluster) => Comparison::of(cluster, report.path, report.aspect).map(Answer::Replicas),
+            None => Ok(Answer::One(self.admin.get(report.path)?)),
+        };
+        let mut answer = match ask() {
+            Err(error) if matches!(error.downcast_ref(), Some(AdminError::Usage(_))) => {
+                errln!("error: {error}");
+                return Ok(2.into());
+            }
+            answer => answer?,
+        };
+        let mut shown = Text::default();
+        loop {
+            let text = self.text(&answer, report, watch).map_err(AdminError::Write)?;
+            let is_read = match if text == shown { Ok(()) } else { text.print_completely() } {
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => false,
+                written => written.map(|()| true).map_err(AdminError::Write)?,
+            };
+            if !watch || !is_read {
+                return Ok(u8::from(answer.fails(report)).into());
+            }
+            shown = text;
+            answer = loop {
+                sleep(INTERVAL);
+                match ask() {
+                    Ok(answer) => break answer,
+                    Err(error) if !shown.is_empty() => errln!("error: {error}"),
+                    Err(_) => {}
+                }
+                shown = Text::default();
+            };
+        }
+    }
+
+    fn text(&self, answer: &Answer, report: &Report<'_>, watch: bool) -> io::Result<Text> {
+        let json = |value: &Value| if watch { Text::json_line(value) } else { Text::json(value) };
+        let table = match (self.admin.output, answer) {
+            (Output::Json, Answer::One(answer)) => return json(answer),
+            (Output::Json, Answer::Replicas(comparison)) => return json(&comparison.json()),
+            (Output::Table, Answer::One(answer)) => (report.table)(answer),
+            (Output::Table, Answer::Replicas(comparison)) => comparison.text(report.table),
+        };
+        if !watch {
+            return Ok(table);
+        }
+        let mut text = table.on_cleared_screen();
+        text.line("");
+        Ok(text)
+    }
+}
+
+impl Answer {
+    fn fails(&self, report: &Report<'_>) -> bool {
+        match self {
+            Self::One(answer) => (report.fails)(answer),
+            Self::Replicas(comparison) => !comparison.agrees() || comparison.answers().any(report.fails),
+        }
+    }
+}
