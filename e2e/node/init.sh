@@ -74,7 +74,9 @@ create_credentials() {
   certificate admin /O=system:masters/CN=admin "${leaf[@]}"
   certificate node /O=system:nodes/CN=system:node:node1 "${leaf[@]}"
   openssl genrsa -out pki/accounts.key 2048
-  for user in admin node; do sed "s/USER/$user/g" "$here/config/kubeconfig.yaml" | install -m 600 /dev/stdin $user.conf; done
+  for user in admin node; do
+    sed "s/USER/$user/g" "$here/config/kubeconfig.yaml" | install -m 600 /dev/stdin $user.conf
+  done
 }
 
 start() { "$@" >"/var/log/$1.log" 2>&1 </dev/null & }
@@ -125,7 +127,8 @@ start_node() {
     --service-account-private-key-file pki/accounts.key --flex-volume-plugin-dir /var/lib/kubelet/volume-plugins
   start kube-scheduler --kubeconfig admin.conf --leader-elect=false --secure-port 0
   # A higher limit of open files requires CAP_SYS_RESOURCE.
-  start kubelet --config "$here/config/kubelet.yaml" --kubeconfig node.conf --node-ip $ip --max-open-files "$(ulimit -Hn)"
+  start kubelet --config "$here/config/kubelet.yaml" --kubeconfig node.conf --node-ip $ip \
+    --max-open-files "$(ulimit -Hn)"
   # Without --conntrack-max-per-core 0, it would set the size of the machine's table.
   start kube-proxy --kubeconfig admin.conf --proxy-mode iptables --cluster-cidr 10.244.0.0/22 --oom-score-adj 0 \
     --conntrack-max-per-core 0 --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0
@@ -137,7 +140,7 @@ start_node() {
 load_balancer() {
   fields='{.metadata.namespace} {.metadata.name} {.spec.type} {.status.loadBalancer.ingress}{"\n"}'
   while true; do
-    kubectl get services --all-namespaces --watch --output "jsonpath=$fields" | while read -r namespace name type address; do
+    kubectl get services -A --watch -o "jsonpath=$fields" | while read -r namespace name type address; do
       [ "$type$address" != LoadBalancer ] || kubectl -n "$namespace" patch service "$name" --subresource status \
         --patch '{"status": {"loadBalancer": {"ingress": [{"ip": "10.98.0.1"}]}}}' || true
     done || sleep 1

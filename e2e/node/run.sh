@@ -5,8 +5,8 @@
 #   run.sh --exec COMMAND…    runs a command on the node instead, with kubectl and helm
 #
 # $PORTCULLIS selects another program than the debug build, and $HELM another Helm. The node has its own namespaces and
-# keeps its files in memory, so its pods, mounts and firewall rules end with its process 1. This script removes the rest,
-# its cgroups.
+# keeps its files in memory, so its pods, mounts and firewall rules end with its process 1. This script removes its
+# cgroups.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 target=$(realpath -m "${CARGO_TARGET_DIR:-$here/../../target}")
@@ -64,8 +64,8 @@ cd "$here"
 # caller's proxies and clusters from the tests.
 (
   for cgroup in "${cgroups[@]}"; do echo "$BASHPID" >"$cgroup/cgroup.procs"; done
-  exec env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin LANG=C.UTF-8 CGROUPS="${mounts%$'\n'}" TOOLS="$tools" PYTHON="$python" \
-    PORTCULLIS="$portcullis" HELM="$helm" DEADLINE="${DEADLINE:-180}" setpriv --pdeathsig KILL \
+  exec env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin LANG=C.UTF-8 CGROUPS="${mounts%$'\n'}" TOOLS="$tools" \
+    PYTHON="$python" PORTCULLIS="$portcullis" HELM="$helm" DEADLINE="${DEADLINE:-180}" setpriv --pdeathsig KILL \
     unshare --cgroup --ipc --mount --net --pid --uts --mount-proc --kill-child --fork ./init.sh "${command[@]}"
 ) <&0 &
 wait $!
