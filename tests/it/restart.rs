@@ -341,7 +341,10 @@ fn settings_apply_according_to_their_class() {
     let gateway = Plan::new(backend::start()).with("restart", "manual").start();
     // Set by flags or environment variables, which take precedence over the file.
     let fixed = ["manifests", "http-port", "https-port", "admin-port"];
-    let fields = || FIELDS.iter().filter(|field| !fixed.contains(&field.key) && field.key != "restart");
+    // The examples of `share-ports` and `use-http3` exclude each other.
+    let left_out = ["restart", "share-ports"];
+    let fields =
+        || FIELDS.iter().filter(|field| !fixed.contains(&field.key) && !left_out.contains(&field.key));
     // YAML strings in quotes.
     gateway.set(&fields().map(|field| format!("{}: {:?}\n", field.key, field.example)).collect::<String>());
     let mut expected: Vec<_> = fields().filter(|f| f.class != Class::Dynamic).map(|f| f.key).collect();
