@@ -216,6 +216,9 @@ pub struct CertificateJson<'a> {
     /// SHA-256 of the leaf certificate, in hex.
     fingerprint: String,
     hosts: &'a [HostPattern],
+    /// The backends of all `hosts` terminate TLS, so no client gets the certificate.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    passed_through: bool,
     default: bool,
     ocsp: Ocsp,
     revocation: RevocationJson,
@@ -225,7 +228,9 @@ impl<'a> CertificateJson<'a> {
     pub fn new(served: &'a Served, snapshot: &Snapshot) -> Self {
         let Served { certificate, hosts, default, held } = served;
         let pair = &certificate.pair;
+        let is_passed = |host| snapshot.hosts.get(host).is_some_and(|host| host.passthrough.is_some());
         Self {
+            passed_through: !default && !hosts.is_empty() && hosts.iter().all(is_passed),
             names: &pair.names,
             secret: certificate.secret.as_ref().map(ObjectName::to_string),
             serial: &pair.serial,

@@ -39,7 +39,8 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
     }
     let snapshot = &observed.survey.configuration.snapshot;
     let (site, name, client) = (question.site(snapshot), question.host.as_str(), question.client);
-    let arrival = Arrival { site, server_name: question.is_tls.then_some(name), client };
+    let only_redirects = !question.is_tls && snapshot.settings.redirect_port == Some(question.port);
+    let arrival = Arrival { site, server_name: question.is_tls.then_some(name), client, only_redirects };
     let run = dry_run::run(snapshot, arrival, question.request.clone());
     let run = run.map_err(|error| Rejection::bad_request(format!("cannot explain this URL: {error}")))?;
 

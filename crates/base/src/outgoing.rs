@@ -95,6 +95,11 @@ pub async fn connect_to(url: &ResponderUrl, addresses: Vec<SocketAddr>) -> Resul
     Connector::system().connect_to(url, addresses).await
 }
 
+/// Whether the proxy variables of the system let connections to `url` leave directly.
+pub fn is_direct(url: &ResponderUrl) -> bool {
+    matches!(Connector::system().variables.proxy_for(url), Ok(None))
+}
+
 /// For protocols that do not pass through HTTP proxies.
 pub async fn connect_directly(target: impl lookup::Destination) -> io::Result<TcpStream> {
     let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "expected HOST:PORT");

@@ -30,8 +30,9 @@ use super::store::kubernetes::KubernetesStore;
 const FIELD_MANAGER: &str = "portcullis-admission";
 const ROOT_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Intervals of checks, after success and after an error.
-const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// Intervals of checks, after success and after an error. A forced upgrade with Helm empties `caBundle`, and the webhook
+/// fails until the next check.
+const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]

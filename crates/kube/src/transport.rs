@@ -17,7 +17,8 @@ use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::client::{Body, ClientBuilder, ConfigExt};
 use kube::{Client, Config};
-use portcullis_base::outgoing::lookup;
+use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::outgoing::{self, lookup};
 use tokio::time::timeout;
 use tower_service::Service;
 
@@ -35,7 +36,8 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(30);
 const IDLE: Duration = Duration::from_secs(5);
 
 /// Does not connect yet.
-pub(super) fn client(config: Config) -> Result<Client, kube::Error> {
+pub(super) fn client(mut config: Config) -> Result<Client, kube::Error> {
+    config.proxy_url = config.proxy_url.take().and_then(|proxy| usable_proxy(proxy, &config.cluster_url));
     if config.proxy_url.is_some() {
         return Client::try_from(config);
     }
@@ -52,6 +54,18 @@ pub(super) fn client(config: Config) -> Result<Client, kube::Error> {
         Some(authorization) => stack.with_layer(&authorization).with_layer(&base).build(),
         None => stack.with_layer(&base).build(),
     })
+}
+
+/// The crate kube compares `NO_PROXY` with the proxy instead of the server, and needs a scheme in `HTTPS_PROXY`.
+fn usable_proxy(proxy: Uri, server: &Uri) -> Option<Uri> {
+    let mut variables =
+        ["HTTPS_PROXY", "https_proxy"].into_iter().filter_map(|name| std::env::var(name).ok());
+    let is_from_variable = variables.any(|text| text.parse::<Uri>().is_ok_and(|it| it == proxy));
+    let url = ResponderUrl::parse_trusted(&server.to_string());
+    if is_from_variable && url.is_ok_and(|url| outgoing::is_direct(&url)) {
+        return None;
+    }
+    Some(if proxy.scheme().is_some() { proxy } else { format!("http://{proxy}").parse().unwrap_or(proxy) })
 }
 
 #[derive(Clone, Copy)]

@@ -44,6 +44,10 @@ pub async fn connect_as_user(overrides: Overrides) -> Result<Api, ApiError> {
     if let Some(server) = server {
         config.cluster_url = server;
     }
+    // kubectl ignores the line break at the end of the file.
+    if let Some(Ok(text)) = config.auth_info.token_file.as_ref().map(std::fs::read_to_string) {
+        (config.auth_info.token, config.auth_info.token_file) = (Some(text.trim().into()), None);
+    }
     if let Some(token) = token {
         config.auth_info = AuthInfo { token: Some(token.into()), ..AuthInfo::default() };
     }

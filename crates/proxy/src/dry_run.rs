@@ -37,6 +37,8 @@ pub struct Arrival<'a> {
     /// Canonical; `None` for plain HTTP.
     pub server_name: Option<&'a str>,
     pub client: IpAddr,
+    /// It is a connection to `redirect-port`.
+    pub only_redirects: bool,
 }
 
 pub enum DryRun {
@@ -76,12 +78,15 @@ fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
 fn accept(
     pipeline: &Rc<Pipeline>,
     snapshot: &Snapshot,
-    Arrival { site, server_name, client }: Arrival<'_>,
+    Arrival { site, server_name, client, only_redirects }: Arrival<'_>,
     request: Request<()>,
 ) -> io::Result<DryRun> {
     let peer = SocketAddr::new(client, 0);
-    let route =
-        |tls| ClientConnection::new(pipeline.clone(), peer, None, tls).at(site).dry_run(request.into());
+    let route = |tls| {
+        let mut connection = ClientConnection::new(pipeline.clone(), peer, None, tls).at(site);
+        connection.only_redirects = only_redirects;
+        connection.dry_run(request.into())
+    };
     let Some(name) = server_name else { return Ok(DryRun::Routed(None, route(None))) };
     let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
         Some(passed) => Ok(HelloAction::Passthrough(passed)),

@@ -21,7 +21,7 @@ pub struct Question {
     pub url: String,
     pub is_tls: bool,
     pub host: HostName,
-    port: u16,
+    pub port: u16,
     pub client: IpAddr,
     pub request: Request<()>,
 }

@@ -46,7 +46,7 @@ pub enum Output {
 pub enum AdminError {
     #[error(
         "cannot connect to the admin port at {address}: {source}. Start a gateway with portcullis serve, proxy or \
-         demo, or name its admin port with --admin ADDRESS. For the pods of a cluster, add --cluster."
+         demo, or name its admin port with --admin ADDRESS. For the pods of a cluster, use kubectl portcullis or kubectl exec."
     )]
     Connect { address: String, source: io::Error },
     #[error("no response from {0} within {limit} s: check the address of the admin port", limit = TIMEOUT.as_secs())]

@@ -20,6 +20,16 @@ pub(super) fn is_plugin(arguments: &[OsString]) -> bool {
     arguments.first().is_some_and(|program| Path::new(program).ends_with(PLUGIN))
 }
 
+/// Advice for a call of the plugin that would work on local files, and name them like objects of the cluster.
+pub(super) fn misuse_of_plugin(arguments: &[OsString]) -> Option<&'static str> {
+    let has =
+        |start: &str| arguments.iter().any(|word| word.as_encoded_bytes().starts_with(start.as_bytes()));
+    let is_local_ca =
+        arguments.get(1).is_some_and(|it| it == "ca") && !["--source", "--help", "-h"].into_iter().any(has);
+    (is_plugin(arguments) && is_local_ca)
+        .then_some("ca works on local files by default: add --source kubernetes, or run portcullis ca")
+}
+
 pub(super) fn translated(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if is_plugin(&arguments) {
         return of_plugin(arguments);
@@ -71,6 +81,18 @@ mod tests {
         );
         assert_eq!(arguments(&["portcullis", "check", CONTROLLER]), ["portcullis", "check", CONTROLLER]);
         assert_eq!(arguments(&["portcullis"]), ["portcullis"]);
+    }
+
+    #[test]
+    fn the_plugin_does_not_use_a_local_ca() {
+        let is_refused =
+            |line: &str| misuse_of_plugin(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).is_some();
+        let lines = [
+            "kubectl-portcullis ca init",
+            "kubectl-portcullis ca show --source kubernetes",
+            "portcullis ca init",
+        ];
+        assert_eq!(lines.map(is_refused), [true, false, false]);
     }
 
     #[test]

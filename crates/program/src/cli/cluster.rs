@@ -55,7 +55,7 @@ pub struct ClusterArgs {
     user: Option<String>,
     #[arg(long, hide = true)]
     token: Option<String>,
-    #[arg(long, hide = true)]
+    #[arg(short, long, hide = true)]
     server: Option<http::Uri>,
     #[arg(long, hide = true)]
     certificate_authority: Option<PathBuf>,

@@ -65,6 +65,10 @@ fn without_values_of_variables(command: clap::Command) -> clap::Command {
 
 fn parse() -> Result<Command, ExitCode> {
     let arguments = arguments();
+    if let Some(advice) = super::arguments::misuse_of_plugin(&arguments) {
+        errln!("error: {advice}");
+        return Err(ExitCode::from(2));
+    }
     let mut definition =
         own_container::with_defaults(without_values_of_variables(Cli::command()), &arguments);
     if is_plugin(&arguments) {

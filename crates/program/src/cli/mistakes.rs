@@ -54,6 +54,10 @@ pub fn about_arguments(error: &Error, root: &Command, arguments: &[OsString]) ->
         ErrorKind::InvalidSubcommand if named.is_none() => {
             about_command(&context(ContextKind::InvalidSubcommand))
         }
+        // The advice for the other forms of `certs` would name flags that `wait` lacks too.
+        ErrorKind::UnknownArgument if command == "certs" && arguments.iter().any(|word| word == "wait") => {
+            None
+        }
         ErrorKind::UnknownArgument if flag.starts_with('-') => {
             let is_misspelled = error.get(ContextKind::SuggestedArg).is_some();
             habits::flag(command, flag)

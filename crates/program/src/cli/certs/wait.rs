@@ -162,9 +162,15 @@ impl Wanted {
         };
         let mut about = list(diagnostics, "diagnostics").iter().filter(names_secret);
         let old = served.iter().copied().find(|it| !is_new(it));
+        if !served.is_empty() && served.iter().all(|it| it["passed_through"] == true) {
+            return Progress::Failed(
+                "passes TLS through to the backends of its hosts: rotate the certificate there".into(),
+            );
+        }
         if let Some(reason) = served.iter().find_map(|it| it["held"].as_str()) {
-            let details =
-                about.find(|it| it["reason"] == reason).map(|it| format!(": {}", string(it, "message")));
+            let details = about
+                .min_by_key(|it| it["reason"] != reason)
+                .map(|it| format!(": {}", string(it, "message")));
             return Progress::Failed(format!("holds it back ({reason}){}", details.unwrap_or_default()));
         }
         match (
@@ -210,6 +216,8 @@ mod tests {
         let held = Progress::Failed("holds it back (KeyMismatch): Secret shop/tls: no".into());
         assert_eq!(judge(json!([new, served("old", Some("KeyMismatch"))]), json!([error("shop/tls")])), held);
         assert!(matches!(judge(json!([]), json!([error("shop/tls")])), Progress::Failed(_)));
+        let passed = json!({ "secret": "shop/tls", "fingerprint": "new", "passed_through": true });
+        assert!(matches!(judge(json!([passed]), json!([])), Progress::Failed(_)));
         assert!(matches!(
             judge(json!([{ "secret": "shop/copy", "fingerprint": "new" }]), json!([])),
             Progress::Behind(_)

@@ -50,7 +50,7 @@ impl Cluster {
                 self.namespace.as_ref().map_or("the cluster".into(), |name| format!("namespace {name}"))
             ),
             _ => bail!(
-                "the cluster has several gateways: select one with {}",
+                "the cluster has several gateways: select one with {}. With certs wait, also write the Secret as NAMESPACE/NAME",
                 Vec::from_iter(gateways).join(", or ")
             ),
         }
