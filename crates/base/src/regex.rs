@@ -5,6 +5,7 @@
 
 mod example;
 mod lazy_dfa;
+mod look_ahead;
 mod probe;
 mod simulation;
 mod syntax;
@@ -20,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 use regex_automata::nfa::thompson::{Compiler, Config, NFA};
 use regex_syntax::hir::Look;
 
+use self::look_ahead::{LookAhead, LookAheads};
 use self::probe::Probe;
 pub use self::trigrams::Trigrams;
 use crate::work;
@@ -88,6 +90,7 @@ struct Parsed {
     is_anchored: bool,
     size: usize,
     groups: usize,
+    look_aheads: Option<Box<LookAheads>>,
     automaton: OnceLock<Option<NFA>>,
 }
 
@@ -112,11 +115,22 @@ impl BoundedRegex {
     }
 
     pub fn with(text: &str, options: Options, bounds: Bounds) -> Result<Self, RegexError> {
+        Self::parse(text, options, bounds, false)
+    }
+
+    /// Like [`Self::with`], but accepts up to four of `(?=…)` and `(?!…)`, not nested.
+    pub fn with_look_ahead(text: &str, options: Options, bounds: Bounds) -> Result<Self, RegexError> {
+        Self::parse(text, options, bounds, true)
+    }
+
+    fn parse(text: &str, options: Options, bounds: Bounds, looks_ahead: bool) -> Result<Self, RegexError> {
         if text.len() > bounds.text {
             return Err(RegexError::TooLong(bounds.text));
         }
-        let hir = syntax::parse(text, options)?;
-        let size = syntax::size(&hir).saturating_add(2 * text.len());
+        let look_aheads = if looks_ahead { look_ahead::split(text, options, bounds)? } else { None };
+        let hir = syntax::parse(look_aheads.as_ref().map_or(text, |it| &it.marked), options)?;
+        let inner: usize = look_aheads.iter().flat_map(|it| &it.all).map(|it| it.regex.size()).sum();
+        let size = syntax::size(&hir).saturating_add(2 * text.len() + inner);
         if size > bounds.automaton {
             return Err(RegexError::TooLarge(bounds.automaton));
         }
@@ -133,6 +147,7 @@ impl BoundedRegex {
             is_anchored,
             size,
             groups: hir.properties().explicit_captures_len(),
+            look_aheads: look_aheads.map(Box::new),
             automaton: OnceLock::new(),
         })))
     }
@@ -163,6 +178,11 @@ impl BoundedRegex {
     /// Builds the automaton, which the first search would otherwise do.
     pub fn compile(&self) {
         self.automaton();
+        self.look_aheads().iter().for_each(|it| it.regex.compile());
+    }
+
+    fn look_aheads(&self) -> &[LookAhead] {
+        self.0.look_aheads.as_ref().map_or(&[], |it| &it.all)
     }
 
     pub fn is_compiled(&self) -> bool {
@@ -176,17 +196,16 @@ impl BoundedRegex {
             return false;
         }
         let Some(nfa) = self.automaton() else { return false };
-        simulation::search(nfa, text, &mut [], SHORT_SEARCH)
-            .or_else(|| lazy_dfa::is_match(self, nfa, text))
-            .or_else(|| simulation::search(nfa, text, &mut [], usize::MAX))
-            .unwrap_or(false)
+        let search = |limit| simulation::search(nfa, self.look_aheads(), text, &mut [], limit);
+        let quick = || search(SHORT_SEARCH).or_else(|| lazy_dfa::is_match(self, nfa, text));
+        self.look_aheads().is_empty().then(quick).flatten().or_else(|| search(usize::MAX)).unwrap_or(false)
     }
 
     /// The first match. Slower than [`is_match`](Self::is_match).
     pub fn find(&self, text: &[u8]) -> Option<Spans> {
         let (nfa, mut spans) = (self.automaton()?, Spans::NONE);
         let slots = nfa.group_info().slot_len().min(spans.0.len());
-        simulation::search(nfa, text, &mut spans.0[..slots], usize::MAX)?.then_some(spans)
+        simulation::search(nfa, self.look_aheads(), text, &mut spans.0[..slots], usize::MAX)?.then_some(spans)
     }
 
     /// The first match in `text`, then its groups up to the ninth. Groups that did not participate are empty.
@@ -203,7 +222,8 @@ impl BoundedRegex {
     /// A failure to build it exhausts the allowance, so that it does not pass for "no match".
     fn automaton(&self) -> Option<&NFA> {
         let build = || {
-            let hir = syntax::parse(&self.0.text, self.0.options).ok()?;
+            let text = self.0.look_aheads.as_ref().map_or(&self.0.text, |it| &it.marked);
+            let hir = syntax::parse(text, self.0.options).ok()?;
             Compiler::new().configure(Config::new().utf8(false)).build_from_hir(&hir).ok()
         };
         let automaton = self.0.automaton.get_or_init(build).as_ref();

@@ -4,9 +4,11 @@
 use std::cell::RefCell;
 
 use regex_automata::nfa::thompson::{NFA, State};
+use regex_automata::util::look::Look;
 use regex_automata::util::primitives::StateID;
 
 use super::Spans;
+use super::look_ahead::LookAhead;
 use crate::work;
 
 /// Work units to start a search, mostly for loading the automaton into the processor's cache.
@@ -16,6 +18,8 @@ const STATE_COST: usize = 9;
 
 thread_local! {
     static SCRATCH: RefCell<Scratch> = RefCell::default();
+    /// For a search within another one.
+    static INNER_SCRATCH: RefCell<Scratch> = RefCell::default();
 }
 
 #[derive(Default)]
@@ -43,37 +47,77 @@ enum Task {
 
 /// Whether `text` has a match. `slots` get the positions of the preferred one; without slots, any match ends the search.
 /// `None` if the result takes more than `limit` work units, or more than the allowance has.
-pub(super) fn search(nfa: &NFA, text: &[u8], slots: &mut [u32], limit: usize) -> Option<bool> {
-    let (limit, mut cost) = (limit.min(work::left()), START_COST);
-    let found = SCRATCH.with_borrow_mut(|scratch| {
-        scratch.start(nfa, slots.len());
-        let mut found = false;
-        for at in 0..=text.len() {
-            if cost > limit {
-                return None;
-            }
-            found |= scratch.advance(nfa, text, at, slots, &mut cost);
-            if scratch.next.states.is_empty() || found && slots.is_empty() {
-                break;
-            }
-        }
-        Some(found)
-    });
-    work::spend(cost);
-    found
+pub(super) fn search(
+    nfa: &NFA,
+    look_aheads: &[LookAhead],
+    text: &[u8],
+    slots: &mut [u32],
+    limit: usize,
+) -> Option<bool> {
+    let search = Search { nfa, look_aheads, text };
+    SCRATCH.with_borrow_mut(|scratch| scratch.run(search, nfa.start_unanchored(), 0, slots, limit))
+}
+
+#[derive(Clone, Copy)]
+struct Search<'a> {
+    nfa: &'a NFA,
+    look_aheads: &'a [LookAhead],
+    text: &'a [u8],
+}
+
+impl Search<'_> {
+    fn holds(self, look: Look, at: usize) -> bool {
+        let Some(ahead) = self.look_aheads.iter().find(|it| it.mark == look) else {
+            return self.nfa.look_matcher().matches(look, self.text, at);
+        };
+        let found = ahead.regex.automaton().and_then(|nfa| {
+            let search = Search { nfa, look_aheads: &[], text: self.text };
+            INNER_SCRATCH
+                .with_borrow_mut(|scratch| scratch.run(search, nfa.start_anchored(), at, &mut [], usize::MAX))
+        });
+        found.is_some_and(|found| found != ahead.is_negated)
+    }
 }
 
 impl Scratch {
-    fn start(&mut self, nfa: &NFA, width: usize) {
+    /// Starts in the state `first` at the position `from`.
+    fn run(
+        &mut self,
+        search: Search<'_>,
+        first: StateID,
+        from: usize,
+        slots: &mut [u32],
+        limit: usize,
+    ) -> Option<bool> {
+        let (limit, mut cost, mut found) = (limit.min(work::left()), START_COST, Some(false));
+        self.start(search.nfa, first, slots.len());
+        for at in from..=search.text.len() {
+            if cost > limit {
+                found = None;
+                break;
+            }
+            if self.advance(search, at, slots, &mut cost) {
+                found = Some(true);
+            }
+            if self.next.states.is_empty() || found == Some(true) && slots.is_empty() {
+                break;
+            }
+        }
+        work::spend(cost);
+        found
+    }
+
+    fn start(&mut self, nfa: &NFA, first: StateID, width: usize) {
         if self.visited.len() < nfa.states().len() {
             self.visited.resize(nfa.states().len(), 0);
         }
         self.next.clear();
-        self.next.push(nfa.start_unanchored(), &Spans::NONE.0[..width]);
+        self.next.push(first, &Spans::NONE.0[..width]);
     }
 
     /// Moves all threads over the byte at `at`. Returns whether one has a match before it, which ends those after it.
-    fn advance(&mut self, nfa: &NFA, text: &[u8], at: usize, found: &mut [u32], cost: &mut usize) -> bool {
+    fn advance(&mut self, search: Search<'_>, at: usize, found: &mut [u32], cost: &mut usize) -> bool {
+        let Search { nfa, text, .. } = search;
         std::mem::swap(&mut self.current, &mut self.next);
         let Self { current, next, visited, round, stack } = self;
         next.clear();
@@ -99,9 +143,7 @@ impl Scratch {
                         consumed = byte.and_then(|byte| ranges.matches_byte(byte));
                     }
                     State::Dense(table) => consumed = byte.and_then(|byte| table.matches_byte(byte)),
-                    State::Look { look, next } => {
-                        following = nfa.look_matcher().matches(*look, text, at).then_some(*next);
-                    }
+                    State::Look { look, next } => following = search.holds(*look, at).then_some(*next),
                     State::Union { alternates } => {
                         stack.extend(alternates.iter().rev().map(|id| Task::Visit(*id)))
                     }

@@ -1,0 +1,157 @@
+//! `(?=…)` and `(?!…)`, which the parser does not know. Each is replaced with an assertion that PCRE does not have, and
+//! the simulation decides that by a search of its own.
+
+use regex_automata::util::look::Look;
+
+use super::{BoundedRegex, Bounds, Options, RegexError};
+
+/// In the order of the look-aheads that they stand for.
+const MARKS: [(&str, Look); 4] = [
+    (r"\b{start}", Look::WordStartAscii),
+    (r"\b{end}", Look::WordEndAscii),
+    (r"\b{start-half}", Look::WordStartHalfAscii),
+    (r"\b{end-half}", Look::WordEndHalfAscii),
+];
+
+pub(super) struct LookAhead {
+    pub mark: Look,
+    pub is_negated: bool,
+    pub regex: BoundedRegex,
+}
+
+#[derive(Default)]
+pub(super) struct LookAheads {
+    /// The expression with marks in their place.
+    pub marked: Box<str>,
+    pub all: Vec<LookAhead>,
+}
+
+/// `None` if there are none.
+pub(super) fn split(text: &str, options: Options, bounds: Bounds) -> Result<Option<LookAheads>, RegexError> {
+    let unsupported = |why: &str| RegexError::Syntax(why.into());
+    if brackets(text).any(|(_, rest)| rest.starts_with("(?<=") || rest.starts_with("(?<!")) {
+        return Err(unsupported("look-around is supported only as look-ahead"));
+    }
+    let (mut marked, mut all, mut copied) = (String::new(), Vec::new(), 0);
+    let mut brackets = brackets(text);
+    while let Some((start, _)) = brackets.find(|(_, rest)| rest.starts_with("(?=") || rest.starts_with("(?!"))
+    {
+        let mut depth = 1;
+        let (end, _) = brackets
+            .find(|(_, rest)| {
+                depth += if rest.starts_with('(') { 1 } else { -1 };
+                depth == 0
+            })
+            .ok_or_else(|| unsupported("unclosed group"))?;
+        let (text_of_mark, mark) =
+            MARKS.get(all.len()).ok_or_else(|| unsupported("it has more than 4 look-aheads"))?;
+        let is_negated = text[start..].starts_with("(?!");
+        let inner = Options { ignores_case: options.ignores_case, ..Options::default() };
+        let regex = BoundedRegex::with(&text[start + 3..end], inner, bounds)?;
+        if !is_negated && regex.group_count() > 0 {
+            return Err(unsupported("a group in (?=…) cannot capture: write (?:…)"));
+        }
+        // Empty groups keep the numbers of the later ones.
+        marked += &format!("{}(?:{text_of_mark}{})", &text[copied..start], "()".repeat(regex.group_count()));
+        all.push(LookAhead { mark: *mark, is_negated, regex });
+        copied = end + 1;
+    }
+    if all.is_empty() {
+        return Ok(None);
+    }
+    // Flags would not reach the look-aheads, and the others would pass for marks.
+    let has_flags = self::brackets(text).any(|(_, rest)| {
+        let kind = rest.strip_prefix("(?").filter(|kind| !(options.ignores_case && kind.starts_with("i)")));
+        kind.is_some_and(|kind| !kind.starts_with([':', '=', '!', '<', 'P']))
+    });
+    if has_flags || [r"\b{", r"\<", r"\>"].iter().any(|it| text.contains(it)) {
+        return Err(unsupported("look-ahead is not supported together with flags, \\< or \\>"));
+    }
+    Ok(Some(LookAheads { marked: (marked + &text[copied..]).into(), all }))
+}
+
+/// The position of each `(` and `)` that is neither escaped nor in a class, with the text from there.
+fn brackets(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let (mut is_escaped, mut class) = (false, None);
+    text.char_indices().filter_map(move |(at, char)| {
+        match (std::mem::take(&mut is_escaped), char, class) {
+            (true, ..) => {}
+            (_, '\\', _) => is_escaped = true,
+            (_, '[', None) => class = Some(at),
+            (_, ']', Some(start))
+                if !matches!(&text[start..at], "[" | "[^") && !text[..at].ends_with(':') =>
+            {
+                class = None
+            }
+            (_, '(' | ')', None) => return Some((at, &text[at..])),
+            _ => {}
+        }
+        None
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::regex::Extent;
+    use crate::work;
+
+    fn parse(text: &str) -> Result<BoundedRegex, RegexError> {
+        BoundedRegex::with_look_ahead(
+            text,
+            Options { ignores_case: true, extent: Extent::Start },
+            Bounds::USUAL,
+        )
+    }
+
+    #[test]
+    fn matches_and_captures_as_pcre() {
+        for (pattern, path, last_group) in [
+            ("/shop/((?!metrics|debug).*)", "/shop/cart", Some("cart")),
+            ("/shop/((?!metrics|debug).*)", "/shop/DEBUG/x", None),
+            ("/(?!(api|auth)/)(.*)", "/apix", Some("apix")),
+            ("/(?!(api|auth)/)(.*)", "/auth/", None),
+            ("/(?=v[0-9)])(?!v0)(.*)", "/v1", Some("v1")),
+            ("/(?=v[0-9)])(?!v0)(.*)", "/v0", None),
+            ("/(?=v[0-9)])(?!v0)(.*)", "/w1", None),
+            ("/((?:(?!\\.php).)*)$", "/a/b.html", Some("a/b.html")),
+            ("/((?:(?!\\.php).)*)$", "/a/b.php/c", None),
+            ("/(a)(?!$)", "/a", None),
+            ("/(a)(?!$)", "/ab", Some("a")),
+        ] {
+            let groups = parse(pattern).unwrap().groups(path);
+            assert_eq!(
+                groups.as_ref().and_then(|it| it.last()).map(String::as_str),
+                last_group,
+                "{pattern} {path}"
+            );
+        }
+        assert_eq!(parse("/(?!(api|auth)/)(.*)").unwrap().group_count(), 2);
+    }
+
+    #[test]
+    fn refuses_what_it_would_read_differently() {
+        assert!(parse(&"(?!a)".repeat(4)).is_ok());
+        for text in [&"(?!a)".repeat(5), "(?!(?!a))", "(?=(a))", "(?<!a)", "(?!a", "(?-i)(?!a)", r"\<(?!a)"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn quadratic_work_ends_with_the_allowance() {
+        let regex = parse("/((?!.*x).)*$").unwrap();
+        let search = |length| work::bounded(|| regex.is_match(format!("/{}", "a".repeat(length)).as_bytes()));
+        assert_eq!((search(200), search(8000)), (Some(true), None));
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_panics(text in r"(\(\?!|\(\?=|[()\[\]\\^:*|aé]){0,12}", path in "[a/(]{0,6}") {
+            if let Ok(regex) = parse(&text) {
+                prop_assert_eq!(regex.is_match(path.as_bytes()), regex.find(path.as_bytes()).is_some());
+            }
+        }
+    }
+}
