@@ -1,7 +1,11 @@
 //! Behavior of nginx that applies only with the controller class of ingress-nginx.
 
 mod accel;
+mod authors;
+mod dashboards;
+mod proxies;
 mod server_names;
+mod sessions;
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;

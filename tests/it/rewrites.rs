@@ -128,7 +128,7 @@ fn one_ingress_enables_patterns_for_its_host() {
     assert_eq!(ask(&gateway, "a.example", "/x/v12"), "rest");
     assert!(gateway.admin("/api/v1/diagnostics").contains("PathsArePatterns"));
 
-    written(regex("/(?=v1)v.*").annotation("use-regex", "true"));
+    written(regex("/(?<=v1)v.*").annotation("use-regex", "true"));
     eventually("the diagnostic", || gateway.admin("/api/v1/diagnostics").contains("InvalidPattern"));
     assert_eq!(ask(&gateway, "a.example", "/v1"), "rest");
 

@@ -1,6 +1,7 @@
 //! `server-snippet` and `configuration-snippet`: answers, rewrites and access rules.
 
 mod bodies;
+mod definitions;
 mod locations;
 mod tls;
 mod variables;

@@ -72,6 +72,7 @@ impl Server {
         command.args(["--controller-class", manifests::CONTROLLER]);
         // The retries of ingress-nginx are in its Lua balancer, which the nginx of the test lacks.
         command.env("PORTCULLIS_PROXY_NEXT_UPSTREAM_TRIES", "1");
+        command.env("PORTCULLIS_HTTP_SNIPPET", translate::DEFINITIONS);
         for (name, address) in [("http", http), ("https", https), ("admin", admin)] {
             command.arg(format!("--{name}-port={}", address.port()));
         }

@@ -15,6 +15,7 @@ use crate::servers::Ports;
 use crate::services::Services;
 
 const COMMON: &str = include_str!("common.conf");
+pub const DEFINITIONS: &str = include_str!("definitions.conf");
 
 /// The default of the setting `no-auth-locations`.
 const NO_AUTH: &str = "/.well-known/acme-challenge";
@@ -74,7 +75,7 @@ pub fn configuration(cases: &[Case], ports: Ports, services: &Services) -> Strin
         "server {{ listen {http} default_server; listen {https} ssl default_server; return 404; }}\n"
     );
     let zones: String = cases.iter().map(limits::zones).collect();
-    COMMON.to_owned()
+    [COMMON, DEFINITIONS].concat()
         + &default
         + &crate::services::NAMES.map(upstream).concat()
         + &zones

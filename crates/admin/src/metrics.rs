@@ -67,7 +67,7 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
     out.family(&family::APPLY_DURATION).distribution(&[], &applied);
     orphans(&mut out, &snapshot);
     endpoints::endpoints(&mut out, &snapshot);
-    process::process(&mut out, view.started);
+    process::process(&mut out, view.started, settings.has_nginx_metrics());
 
     let mut text = out.into_text();
     if let Some(registry) = &state.registry {
@@ -318,6 +318,10 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     family.add(&["dynamic"], view.changes.dynamic);
     family.add(&["restart"], view.changes.restart);
     family.add(&["rejected"], view.changes.rejected);
+    if snapshot.settings.has_nginx_metrics() {
+        out.family(&family::RELOADS).add(&[], view.changes.restart);
+        out.family(&family::RELOAD_ERRORS).add(&[], view.changes.rejected);
+    }
     out.family(&family::RESTART_PENDING).add(&[], view.pending_restart.len());
     let mut family = out.family(&family::SOURCE_SYNCED);
     let sources: BTreeMap<_, _> = view.sources.iter().map(|source| (&source.name, source)).collect();

@@ -5,6 +5,7 @@
 
 mod doubts;
 pub mod not_ready;
+mod shared;
 mod zones;
 
 use std::net::{IpAddr, SocketAddr};
@@ -12,7 +13,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::balancing::Balancing;
+use portcullis_snapshot::clusters::balancing::{Balancing, SharedByIngresses};
 use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::endpoint_health::HealthCheck;
 use portcullis_snapshot::hosts::BackendProtocol;
@@ -81,7 +82,8 @@ pub(super) fn compile_cluster(
             .into_iter()
             .flat_map(|it| annotations::balancing(&it.metadata.name, &it.metadata.annotations, settings).1),
     );
-    match build(store, settings, key, PortProtocol::Tcp, check, previous) {
+    let shared = settings.is_nginx().then(|| shared::of(store, classes, settings, key)).flatten();
+    match build(store, settings, key, PortProtocol::Tcp, ForRequests { check, shared }, previous) {
         (cluster, None) => {
             if let Some((problem, affects)) = doubts::about(&cluster, settings) {
                 let affected = users.filter(|set| affects(set)).take(MAX_DIAGNOSTICS);
@@ -139,7 +141,7 @@ pub(super) fn compile_datagram_cluster(
     key: &ClusterKey,
     previous: Option<&Arc<Cluster>>,
 ) -> (Arc<Cluster>, Option<BackendProblem>) {
-    build(store, settings, key, PortProtocol::Udp, None, previous)
+    build(store, settings, key, PortProtocol::Udp, ForRequests::default(), previous)
 }
 
 /// The backend of HBONE tunnels to a Service.
@@ -149,7 +151,7 @@ pub(super) fn compile_mesh_cluster(
     key: &ClusterKey,
     previous: Option<&Arc<Cluster>>,
 ) -> Arc<Cluster> {
-    build(store, settings, key, PortProtocol::Tcp, None, previous).0
+    build(store, settings, key, PortProtocol::Tcp, ForRequests::default(), previous).0
 }
 
 /// Health check from the annotations of the Service. The port or `set` determine the protocol.
@@ -190,13 +192,20 @@ fn health_check(
     (check, diagnostics)
 }
 
+/// The options of a backend that gets HTTP requests.
+#[derive(Default)]
+struct ForRequests {
+    check: Option<HealthCheck>,
+    shared: Option<Box<SharedByIngresses>>,
+}
+
 /// Returns the previous `Arc` if nothing changed. Remaining endpoints keep their state in any case.
 fn build(
     store: &Store,
     settings: &Settings,
     key: &ClusterKey,
     protocol: PortProtocol,
-    check: Option<HealthCheck>,
+    ForRequests { check, shared }: ForRequests,
     previous: Option<&Arc<Cluster>>,
 ) -> (Arc<Cluster>, Option<BackendProblem>) {
     let (endpoints, problem) = match find_endpoints(store, settings, key, protocol) {
@@ -209,6 +218,7 @@ fn build(
         let hints = port.and_then(|port| zones::hints(store, settings, &key.service, &port, &endpoints));
         Balancing {
             hints,
+            shared,
             ..annotations::balancing(&service.metadata.name, &service.metadata.annotations, settings).0
         }
     });

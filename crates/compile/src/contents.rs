@@ -32,6 +32,7 @@ type Outcome = Result<(), Problem>;
 const CONTENTS: &[Content] = &[
     snippet_annotations,
     passed_services,
+    zones,
     token,
     api_key,
     users,
@@ -91,6 +92,16 @@ fn passed_services(effects: &Effects, _: &Store, settings: &Settings, _: &mut Ro
         }
     }
     Ok(())
+}
+
+fn zones(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
+    let missing = effects.zones.iter().find(|(_, zone)| !settings.http_snippet.has_zone(zone));
+    missing.map_or(Ok(()), |(annotation, zone)| {
+        let problem = format!(
+            "limit_req names the zone {zone:?}: the setting http-snippet needs a supported limit_req_zone for it"
+        );
+        Err(Problem::closing(annotation, "SnippetRefused", &problem))
+    })
 }
 
 fn token(effects: &Effects, store: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
@@ -238,11 +249,25 @@ fn backend_certificates(effects: &Effects, store: &Store, _: &Settings, policy: 
     })
 }
 
-fn response_fields(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+fn response_fields(
+    effects: &Effects,
+    store: &Store,
+    settings: &Settings,
+    policy: &mut RoutePolicy,
+) -> Outcome {
     let Some(config_map) = &effects.policy.response_fields else { return Ok(()) };
     let fields = header_fields::resolve(config_map, &[], store).map_err(|error| {
         Problem::new("custom-headers", error.reason(), format!("{error}. Responses do not get its fields."))
     })?;
+    let allowed = &settings.global_allowed_response_headers;
+    let is_allowed =
+        |name: &str| allowed.is_empty() || allowed.iter().any(|it| it.eq_ignore_ascii_case(name));
+    if let Some((name, _)) = fields.iter().find(|(name, _)| !is_allowed(name.as_str())) {
+        let problem = format!(
+            "The setting global-allowed-response-headers does not list {name}: remove it from ConfigMap {config_map}"
+        );
+        return Err(Problem::closing("custom-headers", "ForbiddenByOperator", &problem));
+    }
     for (name, value) in fields {
         Arc::make_mut(policy.headers.get_or_insert_default()).response.push(ResponseRule::Set(name, value));
     }

@@ -16,6 +16,7 @@ pub mod last_addresses;
 pub mod limiter;
 pub mod log_fields;
 pub mod matcher;
+mod nginx_record;
 pub mod original_target;
 pub mod own_cookies;
 pub mod password_cache;

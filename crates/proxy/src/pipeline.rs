@@ -109,6 +109,9 @@ impl ClientConnection {
             }
             respond::refuse(*refusal, head.headers(), &mut context)
         };
+        if !context.is_from_backend {
+            respond::apply_error_rule(&mut response, &mut context);
+        }
         if let Some(page) = context.error_page.take()
             && page.replaces(response.status(), context.is_from_backend)
         {
@@ -185,6 +188,10 @@ async fn decide(
             return Err(refusal.settled().await);
         }
     };
+    if access::zones::apply_to(request, &matched.route, context.scripted.as_deref()) {
+        // Boxed, to keep the future of the common case small.
+        Box::pin(access::zones::admit(request, &matched.route, context)).await?;
+    }
     let admitted = access::decide(request, &matched, context).await?;
     if buffering::applies(request, &matched.route.policy) {
         // Boxed, to keep the future of the common case small.

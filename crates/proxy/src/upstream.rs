@@ -455,7 +455,7 @@ impl Upstream {
         let (protocol, secured) = match policy.protocol {
             BackendProtocol::Http1 => (PoolProtocol::Http1, false),
             BackendProtocol::Https => (PoolProtocol::Http1, true),
-            BackendProtocol::ClientScheme => (PoolProtocol::Http1, head.client_fields.is_https()),
+            BackendProtocol::ClientScheme => (PoolProtocol::Http1, head.client_fields.selects_tls()),
             BackendProtocol::H2c => (PoolProtocol::Http2, false),
             BackendProtocol::Grpcs => (PoolProtocol::Http2, true),
         };

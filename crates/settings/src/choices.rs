@@ -76,6 +76,20 @@ impl Scalar for OnOff {
 }
 
 choice! {
+    /// How much an annotation lets its author do.
+    Risk {
+        /// Switches and numbers.
+        Low = "Low",
+        /// Names of objects, and text for header fields.
+        Medium = "Medium",
+        /// URLs and host names.
+        High = "High",
+        /// Snippets.
+        Critical = "Critical",
+    }
+}
+
+choice! {
     /// Source of the objects.
     Source {
         /// Manifests and PEM files in local folders.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::Settings;
 use crate::flags::NGINX_CONTROLLER;
+use crate::log_line::LogLineFormat;
 
 /// After this many requests or this time, a connection takes no new request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +35,16 @@ impl Settings {
     /// For connections and Ingresses. Other routes are tolerant only if the setting has a value.
     pub fn is_tolerant(&self) -> bool {
         self.tolerant_http.map_or_else(|| self.is_nginx(), |stated| stated.0)
+    }
+
+    pub fn has_nginx_metrics(&self) -> bool {
+        self.nginx_metrics.map_or_else(|| self.is_nginx(), |stated| stated.0)
+    }
+
+    /// `log-format-upstream`.
+    pub fn log_line(&self) -> Option<LogLineFormat> {
+        let format = self.log_format_upstream.as_ref()?;
+        Some(self.is_nginx().then(|| format.as_nginx_string()).flatten().unwrap_or_else(|| format.clone()))
     }
 
     pub fn requests_per_client_connection(&self) -> u32 {

@@ -10,7 +10,7 @@ mod snippet;
 use std::borrow::Cow;
 
 pub(super) use flags::{DEFAULTS, Takes, all as all_flags};
-pub(super) use snippet::is_harmless;
+pub(super) use snippet::{is_harmless, split_http_snippet};
 
 use super::field::Unit;
 use super::modsecurity;
@@ -18,7 +18,7 @@ use super::value::{Raw, Scalar};
 
 /// Handling of a key or flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Treatment {
+pub enum Treatment {
     /// Different name for this setting and value.
     SameAs(&'static str, Raw),
     /// Not needed, for this reason.
@@ -29,7 +29,6 @@ pub(super) enum Treatment {
     Invalid(&'static str),
     /// Restricts access, but is not enforced.
     Unenforced(Cow<'static, str>),
-    Several(Vec<Self>),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,12 +36,12 @@ enum Rule {
     NotNeeded(&'static str),
     /// Not supported. The first value describes the behavior of Portcullis, for which no warning is needed.
     Unsupported(&'static str, &'static str),
+    /// Like `Unsupported`, where `false` has an effect too. These values describe the behavior of Portcullis.
+    Differs(&'static [&'static str], &'static str),
     /// A different name for a setting, which takes these values.
     Expects(&'static str),
     /// ModSecurity rules, with the reasons for those that only detect and for all others.
     Firewall(&'static str, &'static str),
-    /// nginx configuration.
-    Snippet,
     /// nginx configuration that applies to no route.
     UnrelatedSnippet,
 }
@@ -51,6 +50,10 @@ impl Rule {
     fn apply(self, value: &Raw) -> Treatment {
         match self {
             Self::NotNeeded(why) => Treatment::NotNeeded(why),
+            Self::Differs(here, _) if is(value, "") || here.iter().any(|it| is(value, it)) => {
+                Treatment::NotNeeded("this is the default behavior")
+            }
+            Self::Differs(_, why) => Treatment::Unsupported(why.into()),
             _ if is_off(value) => Treatment::NotNeeded("it is always off"),
             Self::Unsupported(here, _) if is(value, here) => {
                 Treatment::NotNeeded("this is the default behavior")
@@ -61,7 +64,6 @@ impl Rule {
                 Treatment::Unsupported(why.into())
             }
             Self::Firewall(_, why) => Treatment::Unenforced(why.into()),
-            Self::Snippet => snippet::treatment(&value.to_string()),
             Self::UnrelatedSnippet => {
                 Treatment::Unsupported(snippet::never_executed(&value.to_string()).into())
             }

@@ -3,6 +3,7 @@
 //! The table in `schema` defines all settings, with their defaults and documentation. [`Settings`](schema::Settings)
 //! do not change after loading.
 
+pub mod buckets;
 mod check;
 pub mod choices;
 pub mod dialect;
@@ -11,6 +12,7 @@ mod docs;
 pub mod field;
 pub mod flags;
 pub mod gateway_addresses;
+mod http_snippet;
 mod ingress_nginx;
 mod issuers;
 mod listeners;

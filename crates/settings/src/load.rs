@@ -21,6 +21,7 @@ use super::field::{Field, display};
 use super::ingress_nginx::{self, Treatment};
 use super::openssl;
 use super::schema::{FIELDS, field};
+use super::snippet::SettingSnippet;
 use super::value::Raw;
 pub use report::{LoadError, Notice, Origin, SettingError, SettingProblem};
 
@@ -104,6 +105,8 @@ struct Merge<'a> {
     origins: BTreeMap<&'static str, Origin>,
     notices: Vec<Notice>,
     problems: Vec<SettingProblem>,
+    /// They wait for the variables of `http-snippet`, which any source can set.
+    snippets: Vec<(Origin, &'static Field, Raw)>,
 }
 
 impl Merge<'_> {
@@ -123,7 +126,6 @@ impl Merge<'_> {
 
     fn treat(&mut self, origin: &Origin, key: &str, treatment: Treatment) {
         match treatment {
-            Treatment::Several(all) => all.into_iter().for_each(|it| self.treat(origin, key, it)),
             Treatment::SameAs(key, value) => {
                 if let Some(field) = field(key) {
                     self.set(origin, field, &value);
@@ -174,9 +176,24 @@ impl Merge<'_> {
         }
     }
 
-    fn set(&mut self, origin: &Origin, field: &Field, value: &Raw) {
+    fn set(&mut self, origin: &Origin, field: &'static Field, value: &Raw) {
+        match field.key {
+            "server-snippet" | "location-snippet" => {
+                self.snippets.push((origin.clone(), field, value.clone()))
+            }
+            _ => self.apply(origin, field, value),
+        }
+    }
+
+    fn apply(&mut self, origin: &Origin, field: &Field, value: &Raw) {
+        let settings = &mut self.settings;
         let set = openssl::fit(field.key, value).and_then(|filtered| {
-            (field.set)(&mut self.settings, &filtered.value)?;
+            let defined = &settings.http_snippet;
+            match field.key {
+                "server-snippet" => settings.server_snippet = SettingSnippet::read(value, defined)?,
+                "location-snippet" => settings.location_snippet = SettingSnippet::read(value, defined)?,
+                _ => (field.set)(settings, &filtered.value)?,
+            }
             Ok(filtered.ignored)
         });
         match set {
@@ -194,6 +211,10 @@ impl Merge<'_> {
                 };
                 for message in unsupported {
                     self.notice(Severity::Warning, report::UNSUPPORTED, origin, field.key, message);
+                }
+                if field.key == "http-snippet" {
+                    let treatments = self.settings.http_snippet.treatments.clone();
+                    treatments.into_iter().for_each(|it| self.treat(origin, field.key, it));
                 }
             }
             Err(invalid) => self.fault(origin, field.key, invalid.into()),
@@ -224,7 +245,10 @@ impl Merge<'_> {
         let default = Settings::default();
         (field.copy)(self.in_force.unwrap_or(&default), &mut self.settings);
         let is_closed = match self.in_force {
-            Some(settings) => settings.unenforced_restrictions.iter().any(|key| key == field.key),
+            Some(settings) => {
+                settings.unenforced_restrictions.iter().any(|key| key == field.key)
+                    || self.settings.lacks_definition(field.key)
+            }
             None => RESTRICTIONS.contains(&field.key),
         };
         if is_closed {
@@ -249,6 +273,9 @@ impl Merge<'_> {
     }
 
     fn finish(mut self) -> Result<Loaded, LoadError> {
+        for (origin, field, value) in std::mem::take(&mut self.snippets) {
+            self.apply(&origin, field, &value);
+        }
         self.remove_invalid_combinations();
         for broken in broken_rules(&self.settings) {
             let fault = self.broken(broken.key, &broken);
@@ -324,6 +351,7 @@ const RESTRICTIONS: &[&str] = &[
     "block-referers",
     "server-snippet",
     "location-snippet",
+    "annotations-risk-level",
 ];
 
 /// Returns the keys of the settings that restricted access `before` and are empty `now`.

@@ -5,7 +5,14 @@ use serde_json::Value as Json;
 
 use super::field::Unit;
 use super::snippets::request_text::RequestText;
+use super::snippets::syntax;
 use super::value::Scalar;
+
+/// The default format of ingress-nginx.
+pub const NGINX_DEFAULT: &str = "$remote_addr - $remote_user [$time_local] \"$request\" $status $body_bytes_sent \
+    \"$http_referer\" \"$http_user_agent\" $request_length $request_time [$proxy_upstream_name] \
+    [$proxy_alternative_upstream_name] $upstream_addr $upstream_response_length $upstream_response_time \
+    $upstream_status $req_id";
 
 /// Formats with the same text are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,8 +77,10 @@ variables! {
     Host = "host" | "server_name" | "best_http_host",
     Status = "status",
     /// Size of the response body in bytes.
-    Sent = "bytes_sent" | "body_bytes_sent",
-    /// Size of the request body in bytes.
+    SentBody = "body_bytes_sent",
+    /// The same; with the controller class of ingress-nginx, the head counts too.
+    Sent = "bytes_sent",
+    /// The same for the request.
     Received = "request_length",
     /// Seconds from the request head to the end of the response.
     Duration = "request_time",
@@ -85,7 +94,7 @@ variables! {
     EndpointSent = "upstream_response_length" | "upstream_bytes_received",
     /// `NAMESPACE-SERVICE-PORT`.
     Backend = "proxy_upstream_name",
-    /// Always empty, because `Backend` already shows the canary.
+    /// The canary, with the controller class of ingress-nginx. Otherwise `Backend` shows it.
     AlternativeBackend = "proxy_alternative_upstream_name",
     Namespace = "namespace",
     Ingress = "ingress_name",
@@ -116,6 +125,11 @@ impl LogLineFormat {
             pieces.push(Piece::Text(rest.to_owned()));
         }
         Self { written: text.to_owned(), pieces }
+    }
+
+    /// The format that nginx reads if the text stands in single quotes. `None` if that is invalid.
+    pub(super) fn as_nginx_string(&self) -> Option<Self> {
+        Some(Self::parse(&syntax::words(&format!("'{}'", self.written))?.concat()))
     }
 
     /// Returns the request headers in the format.

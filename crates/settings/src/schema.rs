@@ -12,12 +12,14 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::responder::ResponderUrl;
 
 use self::generate::settings;
+use super::buckets::Bound;
 use super::choices::{
     AcmeChallenge, AcmeKeyType, ForwardClientCert, HttpVersion, LoadBalance, LogFormat, LogLevel,
-    NextUpstream, OnOff, RestartMode, Sampler, Source, TlsVersion,
+    NextUpstream, OnOff, RestartMode, Risk, Sampler, Source, TlsVersion,
 };
 use super::field::{Class, Field, SettingChange, Unit, kebab_case};
 use super::gateway_addresses::{GatewayAddresses, PortMapping};
+use super::http_snippet::HttpSnippet;
 use super::log_line::LogLineFormat;
 use super::map_pattern::MapPattern;
 use super::places::{KeyPairLocation, TrustLocation};
@@ -142,6 +144,19 @@ settings! {
     /// snippet runs, and the paths of an object that has one get 503. Snippets of the settings are not affected.
     allow_snippet_annotations: bool = true,
         Dynamic, None, "false";
+    /// Texts that no annotation of an Ingress may contain, separated by commas. See
+    /// [limits on authors](shared-hosts.md#limits-on-authors).
+    annotation_value_word_blocklist: Option<String> = None,
+        Restart("annotations are parsed when an object is loaded"), None, "proxy_pass,_by_lua";
+    /// The highest risk that the annotations of an Ingress may have. Without a value, all are allowed.
+    annotations_risk_level: Option<Risk> = None,
+        Restart("annotations are parsed when an object is loaded"), None, "High";
+    /// The response headers that `custom-headers` may set. Default: all.
+    global_allowed_response_headers: Vec<String> = Vec::new(),
+        Dynamic, None, "Cache-Control, X-Frame-Options";
+    /// Serves no rule without a host, and no Ingress with `spec.defaultBackend`.
+    disable_catch_all: bool = false,
+        Restart("Ingresses are translated when they are loaded"), None, "true";
     /// How long the certificate of a deleted Secret stays in use, so that a Secret can be re-created without
     /// interruption.
     secret_grace_period: Duration = seconds(60),
@@ -206,6 +221,28 @@ settings! {
     /// histogram takes about 3 KB for each route with traffic.
     exclude_socket_metrics: Vec<String> = Vec::new(),
         Dynamic, None, "request_size, response_size";
+    /// `on` gives the metrics of requests [the labels and values of ingress-nginx](metrics.md#as-in-ingress-nginx).
+    /// Without a value, it is `on` with the controller class of ingress-nginx.
+    nginx_metrics: Option<OnOff> = None,
+        Restart("the series of a route keep their buckets"), None, "off";
+    /// With `nginx-metrics`, the upper bounds of durations in seconds. The 32 smallest are used.
+    time_buckets: Vec<Bound> = Bound::all([0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0]),
+        Restart("the series of a route keep their buckets"), None, "0.1, 1, 60";
+    /// The same for `request_size` and `response_size`, in bytes.
+    length_buckets: Vec<Bound> = Bound::all((1..=10).map(|step| f64::from(10 * step))),
+        Restart("the series of a route keep their buckets"), None, "1000, 100000";
+    /// The same for `bytes_sent`.
+    size_buckets: Vec<Bound> = Bound::all((1..=7).map(|power| 10_f64.powi(power))),
+        Restart("the series of a route keep their buckets"), None, "1000, 100000";
+    /// With `nginx-metrics`, `false` leaves the label `host` empty.
+    metrics_per_host: bool = true,
+        Dynamic, None, "false";
+    /// With `nginx-metrics`, counts the requests for unknown hosts, as those of the host `_unknown`.
+    metrics_per_undefined_host: bool = false,
+        Dynamic, None, "true";
+    /// With `nginx-metrics`, the label `status` is a class such as `2xx`.
+    report_status_classes: bool = false,
+        Dynamic, None, "true";
     /// Answers other machines on the admin port only for `/healthz`, `/readyz` and `/metrics`, unless `admin-hosts` is
     /// set.
     admin_local_only: bool = false,
@@ -277,7 +314,8 @@ settings! {
     access_log: bool = true,
         Dynamic, None, "false";
     /// Custom access log format with nginx variables, such as `$remote_addr` and `$http_user_agent`. See
-    /// [admin.md](admin.md#the-access-log) for all variables.
+    /// [admin.md](admin.md#the-access-log) for all variables. With the controller class of ingress-nginx, it is read as
+    /// a string of nginx in single quotes: escapes are resolved, and `' '` joins two strings.
     log_format_upstream: Option<LogLineFormat> = None,
         Dynamic, None, "$remote_addr \"$request\" $status";
     /// Escapes values in `log-format-upstream` for JSON strings.
@@ -775,6 +813,10 @@ settings! {
     /// removes the header.
     proxy_set_headers: Option<ObjectName> = None,
         Dynamic, None, "ingress/request-headers";
+    /// [Variables and zones](snippets.md#definitions) for all snippets: `map`, `geo` and `limit_req_zone`. Other
+    /// directives are reported, and close all routes if they may restrict access.
+    http_snippet: HttpSnippet = HttpSnippet::default(),
+        Dynamic, None, "map $http_user_agent $is_crawler { default 0; ~*bot 1; }";
     /// nginx configuration for all hosts, as in the annotation [`server-snippet`](annotations.md#server-snippet).
     server_snippet: SettingSnippet<true> = SettingSnippet::default(),
         Dynamic, None, "add_header X-Frame-Options DENY;";

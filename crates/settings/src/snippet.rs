@@ -1,12 +1,15 @@
 //! Snippets in settings: `server-snippet` and `location-snippet`.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use serde_json::Value as Json;
 
 use super::Settings;
+use super::http_snippet::HttpSnippet;
 use super::ingress_nginx::is_harmless;
 use super::value::{Invalid, Raw, Unit, Value};
+use crate::snippets::request_text::variable_names;
 use crate::snippets::{Context, Origin, Snippet};
 
 /// A server or location snippet. Snippets with the same text are equal.
@@ -14,9 +17,32 @@ use crate::snippets::{Context, Origin, Snippet};
 pub struct SettingSnippet<const FOR_SERVERS: bool> {
     written: String,
     parsed: Option<Arc<Snippet>>,
+    /// The variables of `http-snippet` that it reads.
+    defined: Vec<Box<str>>,
 }
 
 impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
+    /// Unsupported directives are ignored unless they may restrict access.
+    pub(super) fn read(raw: &Raw, http: &HttpSnippet) -> Result<Self, Invalid> {
+        let (written, variables) = (raw.to_string(), http.variables());
+        if written.trim().is_empty() {
+            return Ok(Self::default());
+        }
+        let context = if FOR_SERVERS { Context::Server } else { Context::Route };
+        let is_read = |name: &str| variable_names(&written).any(|it| it.eq_ignore_ascii_case(name));
+        let defined = variables.iter().filter(|name| is_read(name)).cloned().collect();
+        let invalid = |error: &dyn Display| Invalid {
+            value: written.chars().take(80).collect(),
+            expected: format!("a snippet that can be applied: {error}"),
+        };
+        let origin = Origin::Setting { dispensable: is_harmless, variables };
+        let snippet = Snippet::parse(&written, context, origin).map_err(|error| invalid(&error))?;
+        if let Some(zone) = snippet.zones.iter().find(|zone| !http.has_zone(zone)) {
+            return Err(invalid(&format!("http-snippet does not define the zone {zone:?}")));
+        }
+        Ok(Self { written, parsed: Some(snippet.into()), defined })
+    }
+
     /// `None` if it is empty.
     pub fn snippet(&self) -> Option<Arc<Snippet>> {
         self.parsed.clone()
@@ -34,34 +60,36 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
 }
 
 impl Settings {
-    /// The variables that `server-snippet` and `location-snippet` assign.
+    /// Whether the snippet with this key reads a variable that `http-snippet` no longer defines.
+    pub(super) fn lacks_definition(&self, key: &str) -> bool {
+        let read = match key {
+            "server-snippet" => &self.server_snippet.defined,
+            "location-snippet" => &self.location_snippet.defined,
+            _ => return false,
+        };
+        read.iter().any(|name| !self.http_snippet.variables().contains(name))
+    }
+
+    /// The variables that the snippets of the settings assign or define.
     pub fn snippet_variables(&self) -> Vec<Box<str>> {
         let snippets = [&self.server_snippet.parsed, &self.location_snippet.parsed].into_iter().flatten();
-        snippets.flat_map(|snippet| snippet.variables.iter().cloned()).collect()
+        snippets
+            .flat_map(|snippet| &snippet.variables)
+            .chain(self.http_snippet.variables())
+            .cloned()
+            .collect()
     }
 }
 
 impl<const FOR_SERVERS: bool> PartialEq for SettingSnippet<FOR_SERVERS> {
     fn eq(&self, other: &Self) -> bool {
-        self.written == other.written
+        self.written == other.written && self.defined == other.defined
     }
 }
 
-/// Unsupported directives are ignored unless they may restrict access.
 impl<const FOR_SERVERS: bool> Value for SettingSnippet<FOR_SERVERS> {
     fn parse(raw: &Raw, _: Unit) -> Result<Self, Invalid> {
-        let written = raw.to_string();
-        if written.trim().is_empty() {
-            return Ok(Self::default());
-        }
-        let context = if FOR_SERVERS { Context::Server } else { Context::Route };
-        match Snippet::parse(&written, context, Origin::Setting { dispensable: is_harmless }) {
-            Ok(snippet) => Ok(Self { written, parsed: Some(snippet.into()) }),
-            Err(error) => {
-                let value = written.chars().take(80).collect();
-                Err(Invalid { value, expected: format!("a snippet that can be applied: {error}") })
-            }
-        }
+        Self::read(raw, &HttpSnippet::default())
     }
 
     fn to_json(&self, _: Unit) -> Json {

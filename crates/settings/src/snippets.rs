@@ -7,17 +7,20 @@
 pub mod access_rules;
 pub mod body_rules;
 pub mod cookie_flags;
+pub mod definitions;
 mod directives;
 pub mod error;
+pub mod error_rules;
 pub mod facts;
 pub mod header_rules;
 pub mod locations;
 pub mod places;
 pub mod proxying;
+pub mod rate_rules;
 pub mod replacements;
 pub mod request_text;
 pub mod script;
-mod syntax;
+pub(crate) mod syntax;
 #[cfg(test)]
 mod tests;
 pub mod variables;
@@ -33,11 +36,13 @@ use cookie_flags::Cookies;
 use directives::declarations::Declarations;
 use error::Causes;
 pub use error::SnippetError;
+use error_rules::ErrorRule;
 use header_rules::HeaderRules;
 use locations::{LocationBlock, LocationPath};
 use proxying::{ProxyOptions, ProxyPass, ServicePort};
+use rate_rules::RateRules;
 use replacements::Replacement;
-use request_text::RequestText;
+use request_text::{RequestText, variable_names};
 use script::Statement;
 
 /// In bytes: what the API server allows for all annotations of an object.
@@ -56,6 +61,8 @@ pub struct Snippet {
     /// `grpc_set_header`.
     pub grpc_fields: Vec<(HeaderName, RequestText)>,
     pub locations: Vec<LocationBlock>,
+    pub rates: RateRules,
+    pub error_rules: Vec<ErrorRule>,
     /// Only in a location.
     pub pass: Option<Arc<ProxyPass>>,
     /// The location is only for `X-Accel-Redirect` and rewrites.
@@ -69,6 +76,10 @@ pub struct Snippet {
     pub variables: Vec<Box<str>>,
     /// The Services that any block forwards to.
     pub services: Vec<ServicePort>,
+    /// It has `$1` to `$9`, which start as the groups of the path of the route.
+    pub reads_groups: bool,
+    /// The zones that `limit_req` names in any block.
+    pub zones: Vec<Box<str>>,
     /// Ignored directives that have an effect in nginx.
     pub left_out: Vec<Box<str>>,
     /// Variables that lack their value in a directive, or for which one is ignored.
@@ -90,15 +101,17 @@ pub enum Context {
 
 #[derive(Clone, Copy)]
 pub enum Origin<'a> {
-    /// Directives that are `dispensable` are left out if they are not supported.
-    Setting { dispensable: fn(&str) -> bool },
+    /// Directives that are `dispensable` are left out if they are not supported. `variables` are those of `http-snippet`.
+    Setting { dispensable: fn(&str) -> bool, variables: &'a [Box<str>] },
     /// `variables` are those that other snippets assign for the object.
     Annotation { namespace: &'a str, variables: &'a [Box<str>] },
 }
 
 impl Snippet {
     pub fn parse(text: &str, context: Context, origin: Origin<'_>) -> Result<Self, SnippetError> {
-        directives::read(&split(text)?, context, origin)
+        let reads_groups =
+            variable_names(text).any(|name| name.starts_with(|first: char| first.is_ascii_digit()));
+        Ok(Self { reads_groups, ..directives::read(&split(text)?, context, origin)? })
     }
 
     /// The variables that a snippet assigns; none if it is malformed.
@@ -112,6 +125,8 @@ impl Snippet {
             && self.access.is_empty()
             && self.method_rules.is_empty()
             && self.locations.is_empty()
+            && self.rates == RateRules::default()
+            && self.error_rules.is_empty()
     }
 
     /// Whether no `limit_except` denies the request.
@@ -128,6 +143,7 @@ impl Snippet {
                 visit(pattern);
             }
         }
+        self.error_rules.iter().for_each(|rule| rule.page.visit_patterns(visit));
         for location in &self.locations {
             if let LocationPath::Pattern(pattern) = &location.path {
                 visit(pattern);
@@ -146,6 +162,10 @@ impl Snippet {
         self.method_rules.extend(other.method_rules.iter().cloned());
         self.headers.extend(&other.headers);
         self.locations.extend(other.locations.iter().cloned());
+        self.reads_groups |= other.reads_groups;
+        self.rates.extend(&other.rates);
+        // The first rule for a status applies.
+        self.error_rules.splice(..0, other.error_rules.iter().cloned());
         self.proxy = other.proxy.within(self.proxy);
         self.media_type = other.media_type.clone().or(self.media_type.take());
         self.variables.extend(other.variables.iter().cloned());

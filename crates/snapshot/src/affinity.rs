@@ -1,12 +1,12 @@
 //! Session affinity (sticky sessions) and its cookie.
 //!
-//! The cookie has no address, only 64 bits that select an endpoint and 32 that identify the backend. The selection
-//! depends on nothing but the endpoints, so all workers and replicas agree.
+//! The cookie has no address, only a key that selects an endpoint and one that identifies the backend. The selection
+//! depends on nothing but the endpoints, so all workers and replicas agree. It is a [`Token`], or with the controller
+//! class of ingress-nginx a value for the [ring](super::clusters::ring).
 
 use http::HeaderName;
 use portcullis_settings::snippets::request_text::RequestText;
 
-use super::clusters::Cluster;
 use super::split::WeightedShare;
 
 /// Session affinity of a route.
@@ -107,7 +107,7 @@ impl Affinity {
 pub struct Token {
     /// The identity of an endpoint, or a key for rendezvous hashing.
     pub key: u64,
-    /// The [`tag`](Cluster::tag) of the backend, plus its [`repetition`](WeightedShare::repetition).
+    /// The [`tag`](super::clusters::Cluster::tag) of the backend, plus its [`repetition`](WeightedShare::repetition).
     pub tag: u32,
 }
 
@@ -131,39 +131,12 @@ impl std::fmt::Display for Token {
     }
 }
 
-impl Cluster {
-    /// Index of the endpoint with this identity.
-    pub fn position_of(&self, id: u64) -> Option<usize> {
-        self.ids().iter().position(|other| *other == id)
-    }
-
-    /// Index of the highest-ranking endpoint for `key` among those that `wanted` accepts (rendezvous hashing): a new
-    /// or removed endpoint does not move sessions between the others.
-    pub fn first_for(&self, key: u64, wanted: impl Fn(usize) -> bool) -> Option<usize> {
-        let ranked = self.ids().iter().enumerate().filter(|(at, _)| wanted(*at));
-        ranked.max_by_key(|(_, id)| mixed(key ^ **id)).map(|(at, _)| at)
-    }
-
-    /// Index of the endpoint with this rank for `key`. Rank 0 is the result of [`Self::first_for`].
-    pub fn ranked_for(&self, key: u64, rank: usize) -> Option<usize> {
-        let mut ranked: Vec<_> = self.ids().iter().map(|id| !mixed(key ^ id)).zip(0..).collect();
-        (rank < ranked.len()).then(|| ranked.select_nth_unstable(rank).1.1)
-    }
-}
-
 /// Consistent hashing (`upstream-hash-by`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hashing {
     pub key: RequestText,
     /// Number of endpoints that share the requests with the same key.
     pub subset: usize,
-}
-
-/// Finalizer of SplitMix64.
-fn mixed(mut bits: u64) -> u64 {
-    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    bits ^ (bits >> 31)
 }
 
 #[cfg(test)]
@@ -175,6 +148,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::clusters::Cluster;
     use crate::clusters::{ClusterKey, Endpoint};
 
     fn cluster(service: &str, hosts: impl IntoIterator<Item = u8>) -> Cluster {

@@ -2,7 +2,9 @@
 
 pub mod balancing;
 pub mod outcomes;
+mod rendezvous;
 pub mod resolution;
+pub mod ring;
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,6 +20,7 @@ use portcullis_base::shared_map::SharedMap;
 
 use self::balancing::Balancing;
 use self::resolution::{Resolution, ResolvedAddress};
+use self::ring::Ring;
 use super::endpoint_health::{EndpointHealth, Failure, HealthCheck, Moment, SavedHealth};
 use super::endpoint_host::EndpointHost;
 
@@ -39,6 +42,11 @@ impl ClusterKey {
     /// The backend of a Service that is referred to without a port.
     pub fn default_of(service: &ObjectName) -> Self {
         Self { service: service.clone(), port: ServicePortRef::First, by_service: false }
+    }
+
+    /// `NAMESPACE-SERVICE-PORT`, the name of the backend in ingress-nginx.
+    pub fn upstream_name(&self) -> String {
+        format!("{}-{}-{}", self.service.namespace, self.service.name, self.port)
     }
 
     #[must_use]
@@ -114,6 +122,7 @@ pub struct Cluster {
     /// Set if the only endpoint is a name.
     resolution: Option<Arc<Resolution>>,
     tag: OnceLock<u32>,
+    ring: OnceLock<Box<Ring>>,
     next: AtomicUsize,
 }
 
@@ -163,6 +172,7 @@ impl Cluster {
             balancing: Balancing::default(),
             check: None,
             tag: OnceLock::new(),
+            ring: OnceLock::new(),
             next: AtomicUsize::new(0),
         }
     }

@@ -16,7 +16,7 @@ impl Facts<RouteFact> for Route {
             (RouteFact::Service, Some(backend)) => write!(out, "{}", backend.service.name),
             (RouteFact::ServicePort, Some(backend)) => write!(out, "{}", backend.port),
             (RouteFact::Backend | RouteFact::ProxyHost, Some(backend)) => {
-                write!(out, "{}-{}-{}", backend.service.namespace, backend.service.name, backend.port)
+                write!(out, "{}", backend.upstream_name())
             }
             (_, None) => Ok(()),
         };

@@ -110,6 +110,8 @@ options! {
         states_identity: bool = false,
         protocol: BackendProtocol = BackendProtocol::Http1,
         persistence: Persistence = Persistence::KeepAlive,
+        /// Endpoints, canaries and the fields of trusted proxies are chosen as in ingress-nginx.
+        is_nginx: bool = false,
         /// `X-Accel-Redirect` in a response is followed, and `X-Accel-*` is removed, unless `headers` say otherwise.
         follows_accel: bool = false,
         /// TLS backends are mesh workloads and use mutual TLS.

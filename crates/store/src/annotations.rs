@@ -6,6 +6,7 @@
 
 mod access;
 mod api_keys;
+pub(crate) mod author_limits;
 mod backend_tls;
 mod backends;
 mod balancing;

@@ -9,7 +9,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostPattern, shared_name};
 
 use super::objects::{self, Ingress, IngressPath, IngressRule, Kind, PathType};
-use crate::annotations::{self, AnnotationOptions};
+use crate::annotations::{self, AnnotationOptions, author_limits};
 use crate::guard_annotations;
 use crate::routes::effects::{Effects, HostEffects};
 use crate::routes::references::{Reference, Use};
@@ -19,6 +19,7 @@ use crate::routes::{
 };
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
+const FORBIDDEN: &str = "ForbiddenByOperator";
 /// Further ones are not reported: a warning takes thirty times the memory of its rule.
 const MAX_EMPTY_RULES: usize = 1000;
 
@@ -41,8 +42,10 @@ pub(crate) fn translate_with(
 ) -> RouteSet {
     let metadata = &ingress.metadata;
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
+    let forbidden = forbidden(ingress, &object, options);
+    let remaining = forbidden.as_ref().map(|_| author_limits::remaining(&metadata.annotations));
     let annotations::ReadAnnotations { stated, mut references, mut diagnostics, own } =
-        annotations::read(&object, &metadata.annotations, options, shared);
+        annotations::read(&object, remaining.as_ref().unwrap_or(&metadata.annotations), options, shared);
     diagnostics.extend(annotations::misplaced::among_labels(&object, &metadata.labels));
 
     let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
@@ -54,6 +57,19 @@ pub(crate) fn translate_with(
     }
     if ingress.rules.is_empty() {
         written.insert(HostPattern::Any, (0, Vec::new()));
+    }
+    if options.limits.forbids_catch_all
+        && let Some((position, _)) = written.remove(&HostPattern::Any).filter(|_| forbidden.is_none())
+    {
+        let message =
+            "The setting disable-catch-all forbids rules without a host, so they are not served: add a host.";
+        diagnostics.push(Diagnostic::new(
+            Severity::Error,
+            object.clone(),
+            format!("spec.rules[{position}]"),
+            FORBIDDEN,
+            message,
+        ));
     }
 
     let (role, mut effects, host_effects) = stated.finish(&written.keys().collect::<Vec<_>>());
@@ -71,7 +87,11 @@ pub(crate) fn translate_with(
         Arc::new(host_effects)
     };
 
-    let answer = |backend: &objects::IngressBackend| answer(backend, &metadata.name, &effects);
+    // The paths stay claimed: otherwise a shorter one would serve them without their guards.
+    let answer = |backend: &objects::IngressBackend| match forbidden {
+        Some(_) => RuleAction::NotFound,
+        None => answer(backend, &metadata.name, &effects),
+    };
     let rule = |(rule, path): &(usize, &IngressPath)| Rule {
         field: RuleField::Path { rule: *rule, path: path.index },
         path: if path.path.is_empty() { "/".into() } else { path.path.as_str().into() },
@@ -84,13 +104,14 @@ pub(crate) fn translate_with(
         written_at,
         rules: paths.iter().map(rule).collect(),
     });
-    let default = ingress.default_backend.as_ref().map(|backend| Rule {
-        field: RuleField::DefaultBackend,
-        path: "/".into(),
-        path_type: PathType::Prefix,
-        answer: answer(backend),
-        effects: effects.clone(),
-    });
+    let default =
+        ingress.default_backend.as_ref().filter(|_| !options.limits.forbids_catch_all).map(|backend| Rule {
+            field: RuleField::DefaultBackend,
+            path: "/".into(),
+            path_type: PathType::Prefix,
+            answer: answer(backend),
+            effects: effects.clone(),
+        });
     let tls: TlsBindings = ingress.tls.iter().map(|entry| binding(entry, &metadata.name)).collect();
     references.extend(tls.iter().filter_map(|entry| entry.secret.name()).map(|secret| Reference {
         kind: Kind::Secret,
@@ -117,7 +138,7 @@ pub(crate) fn translate_with(
         own_annotations: own.into(),
         patterns: Default::default(),
     };
-    diagnostics.extend(about_rules(ingress, &set));
+    diagnostics.extend(forbidden.map_or_else(|| about_rules(ingress, &set), |why| vec![why]));
     if !responds(&set.effects) {
         diagnostics.extend(missing_backends(ingress, &set));
     }
@@ -126,6 +147,19 @@ pub(crate) fn translate_with(
     }
     set.diagnostics = diagnostics.into();
     set
+}
+
+/// Why the limits of the operator forbid an Ingress.
+fn forbidden(ingress: &Ingress, object: &ObjectRef, options: &AnnotationOptions) -> Option<Diagnostic> {
+    let (field, why) = match options.limits.broken_by(&ingress.metadata.annotations, &options.prefix) {
+        Some((key, why)) => (annotations::field_of_key(key), why),
+        None if options.limits.forbids_catch_all && ingress.default_backend.is_some() => {
+            ("spec.defaultBackend".into(), "disable-catch-all forbids a default backend".into())
+        }
+        None => return None,
+    };
+    let message = format!("The setting {why}. The paths of the Ingress get 404 until you remove it.");
+    Some(Diagnostic::new(Severity::Error, object.clone(), field, FORBIDDEN, message))
 }
 
 /// Objects that an Ingress refers to, except Services.

@@ -136,12 +136,10 @@ pub enum Lines {
 
 impl Lines {
     pub fn new(settings: &Settings) -> Self {
-        match (&settings.log_format_upstream, settings.log_format) {
-            (Some(form), _) if settings.log_format_escape_none => {
-                Self::Custom(form.clone(), Escape::Controls)
-            }
-            (Some(form), _) if settings.log_format_escape_json => Self::Custom(form.clone(), Escape::Json),
-            (Some(form), _) => Self::Custom(form.clone(), Escape::Default),
+        match (settings.log_line(), settings.log_format) {
+            (Some(form), _) if settings.log_format_escape_none => Self::Custom(form, Escape::Controls),
+            (Some(form), _) if settings.log_format_escape_json => Self::Custom(form, Escape::Json),
+            (Some(form), _) => Self::Custom(form, Escape::Default),
             (None, LogFormat::Text) => Self::Text,
             (None, LogFormat::Json) => Self::Json,
         }

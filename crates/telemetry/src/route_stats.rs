@@ -1,13 +1,16 @@
 //! Request counters of one route. They are part of the route: its metric series disappear with it, and the request path
 //! needs no lookup.
 
+pub mod nginx;
+
 use std::cell::Cell;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http::{Method, StatusCode};
 
+use self::nginx::{Buckets, Measured, Series};
 use super::histogram::{DURATION_BOUNDS, Histogram, SIZE_BOUNDS};
 
 /// Combinations of method and status with a counter of their own. Further ones are counted by status class, with the
@@ -60,6 +63,8 @@ pub struct Counters {
     reused: AtomicU64,
     pub request_size: Histogram,
     pub response_size: Histogram,
+    /// For each of `requests`, then for each of `other`.
+    series: OnceLock<Box<[OnceLock<Box<Series>>; SLOTS + 5]>>,
 }
 
 #[derive(Debug, Default)]
@@ -98,6 +103,21 @@ impl RouteStats {
         counters.response_size.observe(request.sent);
     }
 
+    /// Follows [`Self::observe`] with `nginx-metrics`.
+    pub fn observe_as_nginx(
+        &self,
+        method: &Method,
+        status: StatusCode,
+        buckets: &Arc<Buckets>,
+        measured: &Measured,
+    ) {
+        let counters = self.0.get_or_init(Box::default).of_this_worker();
+        if let Some(series) = counters.series.get_or_init(Box::default).get(counters.position(method, status))
+        {
+            series.get_or_init(|| Box::new(Series::new(buckets))).observe(measured);
+        }
+    }
+
     pub fn observe_connect(&self, duration: Duration) {
         self.0.get_or_init(Box::default).of_this_worker().connect_duration.observe(micros(duration));
     }
@@ -122,6 +142,7 @@ impl Default for Counters {
             reused: AtomicU64::default(),
             request_size: Histogram::new(&SIZE_BOUNDS),
             response_size: Histogram::new(&SIZE_BOUNDS),
+            series: OnceLock::new(),
         }
     }
 }
@@ -130,18 +151,27 @@ impl Counters {
     /// Count by method (`OTHER` for unusual ones) and status; the status is a class such as `2xx` for combinations
     /// without a counter of their own.
     pub fn requests(&self) -> impl Iterator<Item = (&'static str, String, u64)> {
-        let slots = self.requests.iter().filter_map(|slot| {
-            let key = slot.key.load(Ordering::Relaxed).checked_sub(1)?;
-            let method =
-                usize::try_from(key >> 16).ok().and_then(|index| METHODS.get(index)).map(method_name);
-            let count = slot.count.load(Ordering::Relaxed);
-            Some((method.unwrap_or("OTHER"), (key & 0xffff).to_string(), count))
-        });
-        let classes = self.other.iter().zip(1..).filter_map(|(count, class)| {
-            let count = count.load(Ordering::Relaxed);
-            (count > 0).then(|| ("OTHER", format!("{class}xx"), count))
-        });
-        slots.chain(classes)
+        let counts = self.requests.iter().map(|slot| &slot.count).chain(&self.other).enumerate();
+        let counts =
+            counts.map(|(at, count)| (at, count.load(Ordering::Relaxed))).filter(|(_, count)| *count > 0);
+        counts.filter_map(|(at, count)| self.labels(at).map(|(method, status)| (method, status, count)))
+    }
+
+    /// The histograms of `nginx-metrics`, with the labels of [`Self::requests`].
+    pub fn series(&self) -> impl Iterator<Item = (&'static str, String, &Series)> {
+        let all = self.series.get().into_iter().flat_map(|all| all.iter().enumerate());
+        let used = all.filter_map(|(at, series)| Some((series.get()?, self.labels(at)?)));
+        used.map(|(series, (method, status))| (method, status, &**series))
+    }
+
+    /// The method and status of a [position](Self::position).
+    fn labels(&self, at: usize) -> Option<(&'static str, String)> {
+        let Some(slot) = self.requests.get(at) else {
+            return Some(("OTHER", format!("{}xx", at - SLOTS + 1)));
+        };
+        let key = slot.key.load(Ordering::Relaxed).checked_sub(1)?;
+        let method = usize::try_from(key >> 16).ok().and_then(|index| METHODS.get(index)).map(method_name);
+        Some((method.unwrap_or("OTHER"), (key & 0xffff).to_string()))
     }
 
     /// Forwarded requests that opened no connection. A connection is counted before its request, so the difference
@@ -166,9 +196,17 @@ impl Counters {
 
     /// Returns the previous count.
     fn count(&self, method: &Method, status: StatusCode) -> u64 {
+        let at = self.position(method, status);
+        let count = self.requests.get(at).map(|slot| &slot.count).or_else(|| self.other.get(at - SLOTS));
+        count.map_or(0, |count| count.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// The slot for a method and status, or after the slots that of the status class.
+    #[inline]
+    fn position(&self, method: &Method, status: StatusCode) -> usize {
         let method = METHODS.iter().position(|known| known == method).unwrap_or(METHODS.len());
         let key = ((method as u64) << 16 | u64::from(status.as_u16())) + 1;
-        for slot in &self.requests {
+        for (at, slot) in self.requests.iter().enumerate() {
             let seen = match slot.key.load(Ordering::Relaxed) {
                 0 => match slot.key.compare_exchange(0, key, Ordering::Relaxed, Ordering::Relaxed) {
                     Ok(_) => key,
@@ -177,11 +215,10 @@ impl Counters {
                 taken => taken,
             };
             if seen == key {
-                return slot.count.fetch_add(1, Ordering::Relaxed);
+                return at;
             }
         }
-        let class = usize::from(status.as_u16() / 100).saturating_sub(1);
-        self.other.get(class).map_or(0, |count| count.fetch_add(1, Ordering::Relaxed))
+        SLOTS + usize::from(status.as_u16() / 100).saturating_sub(1)
     }
 }
 
@@ -198,7 +235,7 @@ fn method_name(method: &Method) -> &'static str {
     }
 }
 
-fn micros(duration: Duration) -> u64 {
+pub fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 

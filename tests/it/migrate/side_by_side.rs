@@ -107,7 +107,8 @@ fn the_layout_for_a_load_balancer_that_terminates_tls_is_kept() {
     });
     let (settings, controller) = written(layout.clone());
     assert_eq!(settings, [""; 0]);
-    for path in ["/containerPort", "/config", "/service/targetPorts"] {
+    for path in ["/containerPort", "/config/http-snippet", "/service/targetPorts"] {
         assert_eq!(controller.pointer(path), layout.pointer(path));
     }
+    assert_eq!(controller["config"]["log-format-upstream"], portcullis_settings::log_line::NGINX_DEFAULT);
 }

@@ -212,7 +212,7 @@ fn every_unsupported_directive_and_variable_is_named() {
 #[test]
 fn settings_name_their_unsupported_directives_and_variables() {
     for (key, value, expected) in [
-        ("http-snippet", "add_header a b; map $a $b { default 1; }", &["`add_header`, `map`"][..]),
+        ("http-snippet", "add_header a b; map $a $b { default 1; }", &["`add_header`", "`$b`"][..]),
         ("http-snippet", "deny all; gzip on;", &["`deny`", "`gzip`"]),
         ("main-snippet", "env A;", &["`env`"]),
         ("stream-snippet", "server { listen 53; }", &["`server`"]),

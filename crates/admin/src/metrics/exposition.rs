@@ -2,7 +2,7 @@
 //!
 //! The crate prometheus-client is not used here because it appends `_total` to the name of every counter, and
 //! dashboards for ingress-nginx query `nginx_ingress_controller_requests`. Invariant: the HELP and TYPE lines of a
-//! family are written once, directly before its first sample, and each sample has exactly the labels of its family.
+//! family are written once, directly before its first sample, and all its samples have the same labels.
 
 use std::fmt::{Display, Write};
 
@@ -66,7 +66,24 @@ impl Samples<'_> {
     }
 
     pub fn distribution(&mut self, labels: &[&str], distribution: &Distribution) {
-        let labels = self.labels(labels);
+        self.buckets(self.labels(labels), distribution);
+    }
+
+    /// With two labels in addition to those of the family.
+    pub fn distribution_by(
+        &mut self,
+        status: &str,
+        method: &str,
+        labels: &[&str],
+        distribution: &Distribution,
+    ) {
+        let mut labels = self.labels(labels);
+        write_label(&mut labels, "status", status);
+        write_label(&mut labels, "method", method);
+        self.buckets(labels, distribution);
+    }
+
+    fn buckets(&mut self, labels: String, distribution: &Distribution) {
         let mut count = 0;
         for (bound, up_to) in &distribution.buckets {
             self.sample("_bucket", &labels, Some(*bound), up_to);

@@ -62,6 +62,24 @@ families! {
     REQUESTS_TOTAL: Counter "nginx_ingress_controller_nginx_process_requests_total" []
         "Requests.";
 
+    // Only with `nginx-metrics`.
+    BYTES_SENT: Histogram "nginx_ingress_controller_bytes_sent" ROUTE
+        "Size of responses in bytes, with size-buckets. Only with nginx-metrics.";
+    RELOADS: Counter "nginx_ingress_controller_success" []
+        "Changes of the configuration that required a new generation. Only with nginx-metrics.";
+    RELOAD_ERRORS: Counter "nginx_ingress_controller_errors" []
+        "Rejected changes of the settings. Only with nginx-metrics.";
+    NGINX_CPU: Counter "nginx_ingress_controller_nginx_process_cpu_seconds_total" []
+        "Equal to process_cpu_seconds_total. Only with nginx-metrics.";
+    NGINX_RESIDENT: Gauge "nginx_ingress_controller_nginx_process_resident_memory_bytes" []
+        "Equal to process_resident_memory_bytes. Only with nginx-metrics.";
+    NGINX_VIRTUAL: Gauge "nginx_ingress_controller_nginx_process_virtual_memory_bytes" []
+        "Equal to process_virtual_memory_bytes. Only with nginx-metrics.";
+    NGINX_START: Gauge "nginx_ingress_controller_nginx_process_oldest_start_time_seconds" []
+        "Equal to process_start_time_seconds. Only with nginx-metrics.";
+    NGINX_PROCESSES: Gauge "nginx_ingress_controller_nginx_process_num_procs" []
+        "Always 1. Only with nginx-metrics.";
+
     // Certificates.
     EXPIRE_TIME: Gauge "nginx_ingress_controller_ssl_expire_time_seconds"
         ["namespace", "class", "host", "secret_name", "identifier"]

@@ -11,11 +11,12 @@ use super::families as family;
 pub fn process_metrics(started: i64) -> String {
     // Shorter than one piece, so nothing is sent.
     let mut out = Exposition::new(&[], |_| true);
-    process(&mut out, started);
+    process(&mut out, started, false);
     out.into_text()
 }
 
-pub(super) fn process(out: &mut Exposition, started: i64) {
+/// `as_nginx` adds the families of ingress-nginx.
+pub(super) fn process(out: &mut Exposition, started: i64, as_nginx: bool) {
     if let Some(stat) = fs::read_to_string("/proc/self/stat").ok().as_deref().and_then(Stat::parse) {
         #[allow(clippy::cast_precision_loss)]
         let seconds = stat.ticks as f64 / rustix::param::clock_ticks_per_second() as f64;
@@ -24,6 +25,13 @@ pub(super) fn process(out: &mut Exposition, started: i64) {
         out.family(&family::PROCESS_RESIDENT).add(&[], resident);
         out.family(&family::PROCESS_VIRTUAL).add(&[], stat.virtual_bytes);
         out.family(&family::PROCESS_THREADS).add(&[], stat.threads);
+        if as_nginx {
+            out.family(&family::NGINX_CPU).add(&[], seconds);
+            out.family(&family::NGINX_RESIDENT).add(&[], resident);
+            out.family(&family::NGINX_VIRTUAL).add(&[], stat.virtual_bytes);
+            out.family(&family::NGINX_START).add(&[], started);
+            out.family(&family::NGINX_PROCESSES).add(&[], 1);
+        }
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
         // Does not count the descriptor of the directory itself.

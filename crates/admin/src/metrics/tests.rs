@@ -417,8 +417,18 @@ const INTRODUCTION: &str = "\
 - Histograms of requests have no `status` and `method` labels; `nginx_ingress_controller_requests` has both.
 - With the workload CA enabled, there are also metrics with the names of Istio's CA.
 
-These metrics of ingress-nginx have no equivalent: `success` and `errors` (reloads of nginx), and the connection
-states `reading`, `writing`, `waiting` and `handled`.
+The connection states `reading`, `writing`, `waiting` and `handled` of ingress-nginx have no equivalent.
+
+## As in ingress-nginx
+
+With the controller class of ingress-nginx, or [`nginx-metrics: on`](settings.md#nginx-metrics), the series of requests
+differ from the descriptions on this page:
+
+- `service` of a canary is that of its main Ingress.
+- Histograms have `status` and `method`, except `connect_duration_seconds`. A route has at most 29 combinations. Their
+  bounds are [settings](settings.md#time-buckets).
+- `response_duration_seconds` ends with the body, and sizes include the head.
+- Requests for unknown hosts are not counted.
 
 ## Failed TLS handshakes
 

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portcullis_base::counter::Counter;
-use portcullis_base::names::object::ServicePortRef;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::hosts::{Route, RouteAction};
 use portcullis_telemetry::handshake_failures::FailureKey;
 use portcullis_telemetry::histogram::Histogram;
 use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::route_stats::Counters;
+use portcullis_telemetry::route_stats::nginx::{Measure, Series};
 use portcullis_telemetry::worker_stats::{Gauge, Relayed, WorkerStats};
 
 use super::exposition::{Distribution, Exposition};
@@ -48,14 +48,7 @@ impl<'a> RouteLabels<'a> {
 
     fn of_canary(route: &'a Route) -> Self {
         let canary = match &route.action {
-            RouteAction::Forward(cluster) => {
-                let port = match &cluster.port {
-                    ServicePortRef::Number(port) => port.to_string(),
-                    ServicePortRef::Name(port) => port.to_string(),
-                    ServicePortRef::First => String::new(),
-                };
-                format!("{}-{}-{port}", cluster.service.namespace, cluster.service.name)
-            }
+            RouteAction::Forward(cluster) => cluster.upstream_name(),
             _ => String::new(),
         };
         Self { canary, ..Self::of(route) }
@@ -79,14 +72,21 @@ type Traffic<'a> = BTreeMap<RouteLabels<'a>, Vec<&'a Counters>>;
 type Pick = fn(&Counters) -> &Histogram;
 
 pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc<WorkerStats>]) {
-    let mut traffic = Traffic::new();
+    let (mut traffic, settings) = (Traffic::new(), &snapshot.settings);
+    let as_nginx = settings.has_nginx_metrics();
     let unmatched = crate::hosts(snapshot).filter_map(|host| host.unmatched.as_deref());
     let routes = crate::routes(snapshot).chain(unmatched).flat_map(|route| {
         let canary = route.canary.as_ref().map(|canary| &*canary.route);
-        let labels = canary.map(|canary| (canary, RouteLabels::of_canary(canary)));
+        let labels = canary.map(|canary| {
+            let service = RouteLabels::of(if as_nginx { route } else { canary }).service;
+            (canary, RouteLabels { service, ..RouteLabels::of_canary(canary) })
+        });
         std::iter::once((route, RouteLabels::of(route))).chain(labels)
     });
-    for (route, labels) in routes.filter(|(route, _)| route.stats.counters().next().is_some()) {
+    for (route, mut labels) in routes.filter(|(route, _)| route.stats.counters().next().is_some()) {
+        if as_nginx && !settings.metrics_per_host {
+            labels.host.clear();
+        }
         let same = traffic.entry(labels).or_default();
         for counters in route.stats.counters() {
             if !same.iter().any(|known| std::ptr::eq(*known, counters)) {
@@ -95,20 +95,25 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
         }
     }
     let unrouted: Vec<_> = workers.iter().flat_map(|worker| worker.unrouted.counters()).collect();
-    if !unrouted.is_empty() {
+    if !unrouted.is_empty() && (!as_nginx || settings.metrics_per_undefined_host) {
         traffic.insert(RouteLabels::unrouted(), unrouted);
     }
 
-    let excluded = &snapshot.settings.exclude_socket_metrics;
+    let excluded = &settings.exclude_socket_metrics;
     let is_wanted = |family: &Family| {
         let short = family.name.strip_prefix("nginx_ingress_controller_");
         !excluded.iter().any(|name| name == family.name || Some(name.as_str()) == short)
     };
+    let by_class = as_nginx && settings.report_status_classes;
     if is_wanted(&family::REQUESTS) {
-        counts(out, &traffic);
+        counts(out, &traffic, by_class);
     }
     if is_wanted(&family::CONNECT_DURATION) {
         connect_durations(out, &traffic);
+    }
+    if as_nginx {
+        let wanted = NGINX_HISTOGRAMS.into_iter().filter(|(family, ..)| is_wanted(family));
+        return wanted.for_each(|histogram| nginx_histograms(out, histogram, &traffic, by_class));
     }
     let all: [(&Family, f64, Pick); 5] = [
         (&family::REQUEST_DURATION, MICROSECONDS, |c| &c.request_duration),
@@ -122,12 +127,50 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
     }
 }
 
-fn counts(out: &mut Exposition, traffic: &Traffic<'_>) {
+/// A family, the divisor to its unit, and its values.
+type NginxHistogram = (&'static Family, f64, Measure);
+
+static NGINX_HISTOGRAMS: [NginxHistogram; 6] = [
+    (&family::REQUEST_DURATION, MICROSECONDS, Measure::RequestDuration),
+    (&family::RESPONSE_DURATION, MICROSECONDS, Measure::ResponseDuration),
+    (&family::HEADER_DURATION, MICROSECONDS, Measure::HeaderDuration),
+    (&family::REQUEST_SIZE, BYTES, Measure::RequestSize),
+    (&family::RESPONSE_SIZE, BYTES, Measure::ResponseSize),
+    (&family::BYTES_SENT, BYTES, Measure::BytesSent),
+];
+
+fn nginx_histograms(
+    out: &mut Exposition,
+    (family, per, measure): NginxHistogram,
+    traffic: &Traffic<'_>,
+    by_class: bool,
+) {
+    let mut family = out.family(family);
+    for (labels, counters) in traffic {
+        let mut all: BTreeMap<_, Vec<&Series>> = BTreeMap::new();
+        for (method, status, series) in counters.iter().flat_map(|counters| counters.series()) {
+            all.entry((method, status_label(status, by_class))).or_default().push(series);
+        }
+        for ((method, status), series) in all {
+            let distribution = total(series.iter().map(|series| series.read(measure)), per);
+            family.distribution_by(&status, method, &labels.values(), &distribution);
+        }
+    }
+}
+
+fn status_label(mut status: String, by_class: bool) -> String {
+    if by_class {
+        status.replace_range(1.., "xx");
+    }
+    status
+}
+
+fn counts(out: &mut Exposition, traffic: &Traffic<'_>, by_class: bool) {
     let mut family = out.family(&family::REQUESTS);
     for (labels, counters) in traffic {
         let mut counts: BTreeMap<_, u64> = BTreeMap::new();
         for (method, status, count) in counters.iter().flat_map(|counters| counters.requests()) {
-            *counts.entry((method, status)).or_default() += count;
+            *counts.entry((method, status_label(status, by_class))).or_default() += count;
         }
         let [path, namespace, ingress, service, canary, host] = labels.values();
         for ((method, status), count) in counts {
@@ -160,12 +203,19 @@ fn histograms(out: &mut Exposition, family: &'static Family, traffic: &Traffic<'
     }
 }
 
-// Rounding above 2^53 does not matter for metrics.
-#[allow(clippy::cast_precision_loss)]
 pub(super) fn add_up<'a>(histograms: impl Iterator<Item = &'a Histogram>, per: f64) -> Distribution {
+    total(histograms.map(|histogram| (histogram.sum(), histogram.cumulative())), per)
+}
+
+/// Adds up histograms with the same bounds, each as its sum and its cumulative counts.
+#[allow(clippy::cast_precision_loss, reason = "rounding above 2^53 does not matter for metrics")]
+fn total(
+    histograms: impl Iterator<Item = (u64, impl Iterator<Item = (Option<u64>, u64)>)>,
+    per: f64,
+) -> Distribution {
     let mut total = Distribution::default();
-    for histogram in histograms {
-        let buckets = histogram.cumulative().map(|(bound, count)| {
+    for (sum, counts) in histograms {
+        let buckets = counts.map(|(bound, count)| {
             let bound = bound.map_or(f64::INFINITY, |bound| bound as f64 / per);
             (bound, count)
         });
@@ -174,7 +224,7 @@ pub(super) fn add_up<'a>(histograms: impl Iterator<Item = &'a Histogram>, per: f
         } else {
             total.buckets.iter_mut().zip(buckets).for_each(|(sum, (_, count))| sum.1 += count)
         }
-        total.sum += histogram.sum() as f64 / per;
+        total.sum += sum as f64 / per;
     }
     total
 }

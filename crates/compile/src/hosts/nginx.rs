@@ -37,13 +37,13 @@ impl<'a> Hosts<'a> {
         }
         let with_slash = |((kind, path), claim): (&(PathMatch, Box<str>), &PathClaim<'a>)| {
             let bare = path.strip_suffix('/').filter(|bare| !bare.is_empty())?;
-            let is_start = matches!(kind, PathMatch::Prefix | PathMatch::Text);
+            let is_literal = *kind != PathMatch::Pattern;
             let kinds = [PathMatch::Exact, PathMatch::Prefix, PathMatch::Text];
             let is_served = kinds.iter().any(|kind| claims.contains_key(&(*kind, bare.into())));
             let location = Location::parse(&format!("{path}$is_args$args")).ok()?.absolute();
             let redirect = Redirect { status: StatusCode::MOVED_PERMANENTLY, location, is_guard: false };
             let claim = PathClaim { set: claim.set, claimed: Claimed::Redirect(redirect.into()) };
-            (is_start && !is_served).then(|| ((PathMatch::Exact, bare.into()), claim))
+            (is_literal && !is_served).then(|| ((PathMatch::Exact, bare.into()), claim))
         };
         let added: Vec<_> = claims.iter().filter_map(with_slash).collect();
         claims.extend(added);

@@ -141,11 +141,11 @@ impl<'a> Hosts<'a> {
             ingress: owner.clone(),
             kind: Kind::Ingress,
             created: claim.set.owner.created,
+            rewrite: rule.and_then(|rule| self.rewrite(rule, pattern, &policy)),
             policy: fit(policy, *kind, derived),
             action,
             withheld,
             fallback: rule.and_then(|rule| fallback(rule, common.clusters)),
-            rewrite: rule.and_then(|rule| self.rewrite(rule, pattern)),
             canary: None,
             conditional: None,
             stats: Arc::default(),
@@ -207,7 +207,12 @@ impl<'a> Hosts<'a> {
     }
 
     /// The changes that a rule makes to forwarded requests.
-    fn rewrite(&self, rule: &Rule, pattern: Option<&Arc<PathPattern>>) -> Option<Box<Rewrite>> {
+    fn rewrite(
+        &self,
+        rule: &Rule,
+        pattern: Option<&Arc<PathPattern>>,
+        policy: &RoutePolicy,
+    ) -> Option<Box<Rewrite>> {
         let rewriting = &rule.effects.rewriting;
         let host = rewriting.host.as_ref().and_then(|host| host.of(&rule.answer));
         let target = rewriting.target.as_ref().filter(|target| target.as_str() != &*rule.path).cloned();
@@ -216,10 +221,12 @@ impl<'a> Hosts<'a> {
         let groups = groups.max(prefix.as_ref().map_or(0, |prefix| prefix.groups()));
         let redirect = rewriting.redirect.clone();
         let mut rewrite = Rewrite { pattern: None, target, redirect, path: None, host, prefix };
-        if groups > 0 || rewrite.redirect.is_some() {
+        let is_for_snippet = policy.snippet.as_ref().is_some_and(|it| it.reads_groups)
+            && pattern.is_some_and(|it| it.groups() > 0);
+        if groups > 0 || rewrite.redirect.is_some() || is_for_snippet {
             rewrite.pattern = pattern.cloned();
         }
-        (!rewrite.is_empty()).then(|| Box::new(rewrite))
+        (!rewrite.is_empty() || is_for_snippet).then(|| Box::new(rewrite))
     }
 }
 

@@ -276,7 +276,7 @@ fn a_guest_does_not_open_what_an_invalid_path_closes() {
 #[test]
 fn invalid_ingresses_of_a_guest_close_no_path_of_the_owner() {
     for guest in [
-        guest("/(?!x)").with("use-regex", "true").with("auth-secret", "missing"),
+        guest("/(?<!x)").with("use-regex", "true").with("auth-secret", "missing"),
         guest("/.*").with("use-regex", "maybe").with("auth-secret", "missing"),
         guest("/cart").with("canary", "maybe"),
         guest("/cart").with("canary", "true").with("canary-weight", "100"),

@@ -73,6 +73,7 @@ fn path() -> impl Strategy<Value = IngressPath> {
         "/.*",
         "/.well-known/acme-challenge/x",
         "/(?!a)",
+        "/(?<!a)",
     ]);
     (path, proptest::sample::select(KINDS), backend()).prop_map(|(path, kind, backend)| IngressPath {
         index: 0,

@@ -45,8 +45,8 @@ fn an_invalid_value_does_not_remove_restrictions() {
         valid().annotation(&key("use-regex"), "yes"),
         restricted("/admin(/|$)(.*)").annotation(&key("use-regex"), "yes"),
         valid().annotation(&key("canary"), "yes"),
-        restricted("/admin(?!/public)(.*)").annotation(&key("rewrite-target"), "/$2"),
-        restricted("/admin(?!/public)(.*)").annotation(&key("use-regex"), "true"),
+        restricted("/admin(?<!/public)(.*)").annotation(&key("rewrite-target"), "/$2"),
+        restricted("/admin(?<!/public)(.*)").annotation(&key("use-regex"), "true"),
         restricted("admin(/|$)(.*)").annotation(&key("use-regex"), "true"),
         restricted("/admin\\"),
         restricted("admin"),
@@ -95,8 +95,8 @@ fn rejected_paths_do_not_affect_other_namespaces() {
     };
     for fault in [
         restricted("/admin\\x"),
-        restricted("/admin(?!/public)(.*)").annotation(&key("use-regex"), "true"),
-        restricted("/(?!public)(.*)").annotation(&key("use-regex"), "true"),
+        restricted("/admin(?<!/public)(.*)").annotation(&key("use-regex"), "true"),
+        restricted("/(?<!public)(.*)").annotation(&key("use-regex"), "true"),
     ] {
         let other = ingress("other").created(3).path("a.test", "/", "other");
         let world = World::new([fault.clone().object(), of_namespace(other.clone(), "b")]);
@@ -107,7 +107,7 @@ fn rejected_paths_do_not_affect_other_namespaces() {
 }
 
 /// Invalid in one way or another for most annotations.
-const INVALID: [&str; 8] = ["yes", "/ $2", "$9$", "-x", "{}", "a b\n", ";", "(?!x)"];
+const INVALID: [&str; 8] = ["yes", "/ $2", "$9$", "-x", "{}", "a b\n", ";", "(?<!x)"];
 
 proptest! {
     #[test]
@@ -120,7 +120,7 @@ proptest! {
         ),
         spoilt in select(annotations::rows().map(|row| row.name).collect::<Vec<_>>()),
         value in select(INVALID.to_vec()),
-        spoils_path in prop::option::of(select(vec!["(?!x)", "\\", "\\1"])),
+        spoils_path in prop::option::of(select(vec!["(?<!x)", "\\", "\\1"])),
     ) {
         let mut valid = restricted(path);
         for (name, value) in annotations.keys() {

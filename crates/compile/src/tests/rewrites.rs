@@ -122,20 +122,20 @@ fn an_exact_root_matches_all_paths_as_a_regular_expression() {
 #[test]
 fn invalid_expressions_are_not_matched_literally() {
     let regex = ingress("regex")
-        .path("a.test", "/(?!admin).*", "behind")
+        .path("a.test", "/(?<!admin).*", "behind")
         .path("a.test", r"/(x)\1", "twice")
         .path("a.test", "/.{0,100000}", "large")
         .path("a.test", "/good", "good")
         .annotation(REGEX, "true");
     let world = World::new([regex.object()]);
-    for path in ["/(?!admin).*", "/user", "/xx", "/x"] {
+    for path in ["/(?<!admin).*", "/user", "/xx", "/x"] {
         assert_eq!(world.serves("a.test", path), "404", "{path}");
     }
     assert_eq!(world.serves("a.test", "/GOODS"), "a/good:80");
     assert_eq!(reasons_of(&world, "regex"), ["InvalidPattern"; 3]);
     let diagnostics = world.diagnostics().join("\n");
     for expected in
-        ["paths[0].path: \"/(?!admin).*\" is not a valid regular expression", "look-around", "too large"]
+        ["paths[0].path: \"/(?<!admin).*\" is not a valid regular expression", "look-around", "too large"]
     {
         assert!(diagnostics.contains(expected), "{expected} in {diagnostics}");
     }

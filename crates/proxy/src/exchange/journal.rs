@@ -14,22 +14,29 @@ use portcullis_net::deadlines::Deadlines;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::LogLevel;
 use portcullis_settings::snippets::facts::Upstream;
+use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::hosts::{Route, RouteAction};
 use portcullis_telemetry::access_log::custom::Details;
 use portcullis_telemetry::access_log::{AccessLog, AccessLogEntry, Lines, LoggedEndpoint};
 use portcullis_telemetry::host_events::HostEvents;
+use portcullis_telemetry::route_stats::nginx::Buckets;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use portcullis_tls::spiffe::SpiffeId;
 
 use super::headers::request_id;
 use super::log_fields::{LogFields, NamedFields};
 use super::matcher::Matcher;
+use super::nginx_record::NginxRecord;
 
 /// The most [`LogFields`] that a worker keeps for later requests.
 const SPARE: usize = 256;
 
 pub struct Journal {
     pub stats: Arc<WorkerStats>,
+    /// `None` without `nginx-metrics`.
+    pub(super) buckets: Option<Arc<Buckets>>,
+    /// Those metrics or the format of the log need a [`NginxRecord`].
+    measures_as_nginx: Cell<bool>,
     access_log: AccessLog,
     /// `None` if the access log is off.
     logging: RefCell<Option<AccessLogOptions>>,
@@ -48,6 +55,8 @@ struct AccessLogOptions {
     named: Option<NamedFields>,
     /// Request targets that are not logged.
     skipped: Option<Matcher>,
+    /// Lengths and canaries are logged as in ingress-nginx.
+    is_nginx: bool,
 }
 
 /// The fields of a `Record` that its log line shares with the metrics.
@@ -60,6 +69,7 @@ pub(super) struct EndedRequest<'a> {
     pub received: u64,
     pub counted: &'a Option<Rc<Cell<u64>>>,
     pub sent: u64,
+    pub nginx: &'a Option<Box<NginxRecord>>,
 }
 
 impl Journal {
@@ -71,6 +81,8 @@ impl Journal {
     ) -> Rc<Self> {
         let journal = Self {
             stats,
+            buckets: Buckets::new(settings),
+            measures_as_nginx: Cell::default(),
             access_log,
             logging: RefCell::default(),
             spare: RefCell::default(),
@@ -87,9 +99,17 @@ impl Journal {
         let logged = settings.access_log && settings.log_level >= LogLevel::Info;
         self.logging.replace(logged.then(|| AccessLogOptions {
             lines: Lines::new(settings),
-            named: settings.log_format_upstream.as_ref().map(NamedFields::new),
+            named: settings.log_line().as_ref().map(NamedFields::new),
             skipped: Matcher::new(&settings.skip_access_log_urls),
+            is_nginx: settings.is_nginx(),
         }));
+        let is_for_log = logged && settings.is_nginx() && settings.log_format_upstream.is_some();
+        self.measures_as_nginx.set(is_for_log || self.buckets.is_some());
+    }
+
+    #[inline]
+    pub(super) fn measures_as_nginx(&self) -> bool {
+        self.measures_as_nginx.get()
     }
 
     /// Returns `None` if the request is not logged.
@@ -111,7 +131,7 @@ impl Journal {
         if let Some(logging) = &*self.logging.borrow()
             && request.route.as_ref().is_none_or(|route| route.policy.is_logged)
         {
-            self.write(&log, request, &logging.lines);
+            self.write(&log, request, logging);
             self.deadlines.wake();
         }
         let mut spare = self.spare.borrow_mut();
@@ -121,13 +141,21 @@ impl Journal {
     }
 
     #[inline]
-    fn write(&self, log: &LogFields, request: &EndedRequest<'_>, lines: &Lines) {
+    fn write(&self, log: &LogFields, request: &EndedRequest<'_>, options: &AccessLogOptions) {
         let (texts, authorization) = (&log.texts, &log.authorization);
         let reason = if log.reason.is_empty() { self.aborting.get() } else { log.reason };
+        let nginx = request.nginx.as_deref().filter(|_| options.is_nginx);
+        let main = nginx.and_then(|nginx| nginx.main.as_ref());
+        let canary = main.and_then(|_| Some(backend(request.route.as_ref()?)?.upstream_name()));
         let details = log.custom().map(|custom| Details {
             named: Some(log),
             user: &custom.user,
-            received: request.counted.as_ref().map_or(request.received, |counted| counted.get()),
+            received: request
+                .counted
+                .as_ref()
+                .map_or(request.received, |counted| counted.get())
+                .saturating_add(nginx.map_or(0, |nginx| nginx.request_head)),
+            response_head: nginx.map_or(0, |nginx| nginx.response_head),
             path: custom.path.as_ref().map(|text| texts.get(text)),
             original_length: custom.original_length,
             earlier_upstreams: &custom.upstreams.earlier,
@@ -139,10 +167,11 @@ impl Journal {
                 let (status, address) = (request.status, authorization.endpoint);
                 has_responded.then_some(Upstream { status, address, duration: *request.upstream })
             }),
-            service: match request.route.as_ref().map(|route| &route.action) {
-                Some(RouteAction::Forward(backend)) => Some((&*backend.service.name, &backend.port)),
-                _ => None,
-            },
+            service: main
+                .or(request.route.as_ref())
+                .and_then(|it| backend(it))
+                .map(|it| (&*it.service.name, &it.port)),
+            canary: nginx.map(|_| canary.as_deref().unwrap_or_default()),
             forwarded_for: custom.forwarded_for.as_ref().map(|text| texts.get(text)),
             tls_version: custom.tls_version,
             tls_cipher: custom.tls_cipher,
@@ -175,7 +204,7 @@ impl Journal {
             user_agent: texts.get(&log.user_agent),
             details: details.as_ref(),
         };
-        self.access_log.write(&entry, lines);
+        self.access_log.write(&entry, &options.lines);
     }
 
     /// The next tick hands over what the caller adds.
@@ -205,6 +234,10 @@ impl Journal {
     pub fn aborting(&self) -> Option<&'static str> {
         Some(self.aborting.get()).filter(|reason| !reason.is_empty())
     }
+}
+
+fn backend(route: &Route) -> Option<&ClusterKey> {
+    if let RouteAction::Forward(backend) = &route.action { Some(backend) } else { None }
 }
 
 fn principal(id: &Option<SpiffeId>) -> &str {

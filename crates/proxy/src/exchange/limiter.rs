@@ -22,7 +22,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_net::subscriber::network_of;
 use portcullis_settings::Settings;
 use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::limits::{LimitKey, LimitKind, Limits, RateLimit};
+use portcullis_snapshot::limits::{LimitKey, LimitKind, Limits, Rate, RateLimit};
 use portcullis_telemetry::reasons::Reason;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,8 @@ use self::set::{Owner, Set};
 /// Room for about 500,000 clients in 10 MiB. Allocated on first use.
 const SETS: usize = 1 << 16;
 const SHARDS: usize = 256;
+/// Each holds a connection or a stream.
+const MAX_WAITING: u32 = 10_000;
 /// Maximum number of clients that are handed over to the next process.
 const MAX_SAVED_CLIENTS: usize = 10_000;
 /// Clients that are closer to idle than this are not handed over.
@@ -204,6 +206,24 @@ impl Limiter {
             }
         }
         Ok(())
+    }
+
+    /// Counts a request in a zone of `limit_req`. Returns how early it is, or `None` if that exceeds the burst.
+    pub fn charge_zone(&self, zone: &str, key: &[u8], rate: Rate, now: Instant) -> Option<Duration> {
+        let (owner, key, now) = (
+            self.keys.hash_one(("zone", zone)) as Owner,
+            self.keys.hash_one((zone, key)),
+            self.since_start(now),
+        );
+        let mut set = locked(self.set_for(key)?);
+        let arrival = set.check(key, owner, rate, now).ok()?;
+        let early = std::mem::replace(arrival, arrival.saturating_add(rate.interval)) - now;
+        Some(Duration::from_nanos(early))
+    }
+
+    /// A place among the requests that wait for their turn in any zone. `None` if all are taken.
+    pub fn wait(self: &Arc<Self>) -> Option<Slot> {
+        self.enter(self.keys.hash_one("waiting"), MAX_WAITING)
     }
 
     fn count<'a>(

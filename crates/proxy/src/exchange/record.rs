@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
-use portcullis_base::fields::Value;
+use portcullis_base::fields::{Fields, Value};
 use portcullis_base::message::Request;
 use portcullis_settings::snippets::facts::Upstream;
 use portcullis_snapshot::endpoint_load::OpenRequest;
@@ -22,6 +22,7 @@ use super::guards::ExchangeGuard;
 use super::journal::{EndedRequest, Journal};
 use super::limiter::Slot;
 use super::log_fields::{LogFields, LoggedUpstreams};
+use super::nginx_record::NginxRecord;
 use super::trace::Trace;
 
 /// Counts and logs the request when dropped.
@@ -50,6 +51,7 @@ pub struct Record {
     /// Tunnels are logged, but do not count as requests of a route.
     pub tunnel: bool,
     log: Option<Box<LogFields>>,
+    nginx: Option<Box<NginxRecord>>,
 }
 
 impl Record {
@@ -77,6 +79,7 @@ impl Record {
             trace: None,
             tunnel: false,
             log,
+            nginx: journal.measures_as_nginx().then(|| NginxRecord::new(request)),
         }
     }
 
@@ -201,6 +204,25 @@ impl Record {
     pub fn set_forwarded(&mut self, took: Duration, guard: ExchangeGuard, responds: bool) {
         self.upstream = Some(took);
         self.guard = responds.then_some(guard);
+        if let Some(nginx) = &mut self.nginx {
+            nginx.before_upstream = self.started.elapsed().saturating_sub(took);
+        }
+    }
+
+    /// The head that the client gets.
+    #[inline]
+    pub fn set_response(&mut self, status: StatusCode, headers: &Fields) {
+        self.status = status;
+        if let Some(nginx) = &mut self.nginx {
+            nginx.set_response(status, headers);
+        }
+    }
+
+    /// For a request that goes to the canary of `main`.
+    pub fn set_main_route(&mut self, main: &Arc<Route>) {
+        if let Some(nginx) = &mut self.nginx {
+            nginx.main = Some(main.clone());
+        }
     }
 
     /// The current backend, whose response has this status.
@@ -263,14 +285,18 @@ impl Record {
         }
         let stats = self.route.as_ref().map_or(&self.journal.stats.unrouted, |route| &route.stats);
         if !self.tunnel {
-            stats.observe(&Observation {
+            let observation = Observation {
                 method: &self.method,
                 status: self.status,
                 duration,
                 upstream: self.upstream,
                 received: self.counted.as_ref().map_or(self.received, |counted| counted.get()),
                 sent: self.sent,
-            });
+            };
+            stats.observe(&observation);
+            if let Some((nginx, buckets)) = self.nginx.as_ref().zip(self.journal.buckets.as_ref()) {
+                stats.observe_as_nginx(&self.method, self.status, buckets, &nginx.measured(&observation));
+            }
         }
         duration
     }
@@ -319,6 +345,7 @@ impl Drop for Record {
                     received: self.received,
                     counted: &self.counted,
                     sent: self.sent,
+                    nginx: &self.nginx,
                 },
             );
         }

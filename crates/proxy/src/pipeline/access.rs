@@ -25,6 +25,7 @@ pub mod password_checks;
 pub mod rehearsal;
 mod token;
 pub mod token_cache;
+pub mod zones;
 
 use std::mem::take;
 use std::rc::Rc;

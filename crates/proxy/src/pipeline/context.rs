@@ -21,6 +21,7 @@ use super::respond::cors::CrossOrigin;
 use super::respond::error_page::ErrorPage;
 use super::respond::rules::ResponseRules;
 use super::responses;
+use super::route::snippets::error_rules;
 use super::scripted::{self, Scripted};
 use super::settings::RequestSettings;
 use crate::client::body::RequestBody;
@@ -191,6 +192,10 @@ impl<'a> RequestContext<'a> {
             && scripted.is_none_or(|scripted| !scripted.has_own_body);
         let page_for = |route| ErrorPage::new(request, route, scripted, forwarding.is_some());
         self.error_page = matched.filter(|_| gets_page).and_then(page_for);
+        let replies = scripted.filter(|_| gets_page).map(|it| error_rules::prepare(request, route, it));
+        if let Some((scripted, replies)) = self.scripted.as_mut().zip(replies) {
+            scripted.error_replies = replies;
+        }
         self.record.add_variables(logged);
         if let Some(id) = request.subrequest_id() {
             self.record.set_request_id(id);

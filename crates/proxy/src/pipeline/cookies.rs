@@ -25,6 +25,15 @@ pub fn all<'a>(headers: &'a Fields, name: &'a str) -> impl Iterator<Item = &'a [
     })
 }
 
+/// The first cookie that has this name in any case.
+pub fn in_any_case<'a>(headers: &'a Fields, name: &str) -> Option<&'a [u8]> {
+    let mut pairs = headers.get_all(COOKIE).flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
+    pairs.find_map(|pair| {
+        let (own, rest) = pair.trim_ascii().split_at_checked(name.len())?;
+        rest.strip_prefix(b"=").filter(|_| own.eq_ignore_ascii_case(name.as_bytes()))
+    })
+}
+
 /// One item for each place where some parser finds a cookie with this name: also after a space or a comma, and with
 /// spaces before `=`.
 pub fn lookalikes<'a>(headers: &'a Fields, name: &'a str) -> impl Iterator<Item = ()> {

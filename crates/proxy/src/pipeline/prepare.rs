@@ -10,14 +10,14 @@ pub mod rewrite;
 use std::mem::take;
 use std::rc::Rc;
 
-use http::header::MAX_FORWARDS;
+use http::header::{HOST, MAX_FORWARDS};
 use http::{HeaderName, HeaderValue, StatusCode};
 use http_body::Body;
 use portcullis_base::fields::{AsValue, Value};
 use portcullis_base::message::Request;
 use portcullis_settings::snippets::header_rules::InputRule;
 use portcullis_snapshot::auth_filter::FieldEdit;
-use portcullis_snapshot::hosts::{Route, RoutePolicy};
+use portcullis_snapshot::hosts::{BackendProtocol, Route, RoutePolicy};
 
 use self::destination::Destination;
 use super::access::Admitted;
@@ -25,6 +25,7 @@ use super::context::RequestContext;
 use super::fields::{self, FieldWriter};
 use super::receive::head::forwards_left;
 use super::receive::request::ClientRequest;
+use super::receive::visitor::Visitor;
 use super::refusal::Refusal;
 use super::route::Matched;
 use super::scripted;
@@ -73,6 +74,9 @@ pub fn prepare<'a>(
         |id: Option<Value<'_>>| record.set_request_id(id.unwrap_or(HeaderValue::from_static("").as_value()));
     let is_grpc = context.grpc.is_some() && policy.protocol.is_http2();
     let mut about_client = visitor.introduce(head.headers_mut(), version, is_grpc, log);
+    if policy.is_nginx {
+        introduce_as_nginx(&visitor, policy, head, &mut about_client);
+    }
     if let Some(left) = forwards_left(head) {
         head.headers_mut().insert(MAX_FORWARDS, HeaderValue::from(left.saturating_sub(1)));
     }
@@ -104,6 +108,25 @@ pub fn prepare<'a>(
         mirrors.send(visitor.connection, head, &about_client);
     }
     Ok(BackendRequest { head, about_client, destination })
+}
+
+/// Behind a proxy, `Host` is the one that the client asked for, and `AUTO_HTTP` follows the connection.
+#[inline(never)]
+fn introduce_as_nginx(
+    visitor: &Visitor<'_>,
+    policy: &RoutePolicy,
+    head: &mut Request<RequestBody>,
+    about_client: &mut Rc<ClientFields>,
+) {
+    if visitor.connection.subrequest.is_some() {
+        return;
+    }
+    if let Some(host) = visitor.forwarded_host() {
+        head.headers_mut().insert(HOST, host);
+    }
+    if policy.protocol == BackendProtocol::ClientScheme {
+        *about_client = Rc::new(about_client.on_connection(visitor.connection.tls.is_some()));
+    }
 }
 
 /// Only the session describes the user of a login, and no header rule does.
@@ -164,6 +187,7 @@ impl Configured {
                 all.input.extend_from_slice(&rules.input);
             }
         }
+        all.input.extend(scripted.into_iter().flat_map(|scripted| scripted.course.input.iter().cloned()));
         all
     }
 

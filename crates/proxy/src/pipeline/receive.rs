@@ -42,7 +42,7 @@ pub fn receive<'a, 'c: 'a>(
     authority: Option<&'a HeaderValue>,
     context: &mut RequestContext<'c>,
 ) -> Result<ClientRequest<'a>, Box<Refusal>> {
-    let visitor = Visitor::new(connection, context.settings, authority, head.headers());
+    let mut visitor = Visitor::new(connection, context.settings, authority, head.headers());
     context.client = visitor.address.client;
     context.record.set_client(context.client);
     let host = match &connection.subrequest {
@@ -50,6 +50,9 @@ pub fn receive<'a, 'c: 'a>(
         Some(subrequest) => Some(subrequest.host.as_str().into()),
         None => target::host(authority, connection.sni())?,
     };
+    if visitor.forwarded.is_some() {
+        visitor.check_forwarded_host(host.as_deref());
+    }
     context.record.set_host(host.as_deref().unwrap_or_default());
     context.allows_hsts = host.as_deref().map(target::allows_hsts);
     let path = CanonicalPath::normalize(head, || {

@@ -32,6 +32,7 @@ use super::context::{LoginRole, RequestContext};
 use super::receive::target::allows_hsts;
 use super::refusal::Refusal;
 use super::responses;
+use super::route::snippets::error_rules;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{request_id, strip_response};
 use crate::exchange::own_cookies::{self, SetCookies};
@@ -54,6 +55,24 @@ pub fn refuse(refusal: Refusal, headers: &Fields, context: &mut RequestContext<'
         context.record.set_request_id(id);
     }
     refusal.into_response(context.grpc.as_ref()).map(ResponseBody::from)
+}
+
+/// Replaces a response of the gateway with that of `error_page`. The log keeps the reason of the error.
+#[cold]
+pub fn apply_error_rule(response: &mut Unfinished, context: &mut RequestContext<'_>) {
+    let reply = context.scripted.as_mut().and_then(|scripted| error_rules::take(scripted, response.status()));
+    let Some((reply, status)) = reply else { return };
+    let mut page = reply.into_response(None).map(ResponseBody::from);
+    if let Some(status) = status.filter(|_| !page.status().is_redirection()) {
+        *page.status_mut() = status;
+    }
+    if page.status() == StatusCode::UNAUTHORIZED {
+        response
+            .headers()
+            .get_all(WWW_AUTHENTICATE)
+            .for_each(|it| page.headers_mut().append(WWW_AUTHENTICATE, it));
+    }
+    (*response, context.error_page) = (page, None);
 }
 
 /// Ends a request whose backend sent `X-Accel-Redirect`, and returns the next one. Without a redirect that can be
@@ -231,7 +250,7 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
     if context.login_role != LoginRole::None {
         protect_login(response.headers_mut(), context.login_role);
     }
-    context.record.status = status;
+    context.record.set_response(status, response.headers());
     let encoder = match compression {
         Some(compression) if !context.record.is_without_body() => {
             let length = response.body().size_hint().exact();

@@ -9,7 +9,7 @@ mod misdirected;
 pub mod readings;
 pub mod redirects;
 mod reserved;
-mod snippets;
+pub mod snippets;
 mod trace;
 pub mod view;
 mod waypoint;
@@ -81,6 +81,9 @@ pub fn select(
                 scripted.and_then(|scripted| scripted.owner_of(rules)),
                 &matched.route,
             );
+        }
+        if let Some(scripted) = scripted {
+            request.apply_input_rules(&scripted.course.input, Some(&scripted.assigned), None, &matched.route);
         }
     }
     Refusal::check_work()?;

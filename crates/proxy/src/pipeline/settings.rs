@@ -40,7 +40,8 @@ pub struct RequestSettings {
 
 impl RequestSettings {
     pub fn new(settings: &Arc<Settings>) -> Self {
-        let logged = settings.log_format_upstream.iter().flat_map(|format| format.others());
+        let format = settings.log_line();
+        let logged = format.iter().flat_map(|format| format.others());
         let logged: Vec<_> = logged.map(|(name, text)| (name.into(), text)).collect();
         Self {
             hsts: hsts(settings),

@@ -86,13 +86,13 @@ fn reads_the_settings_file_from_the_environment() {
 
 #[test]
 fn accepts_flags_of_ingress_nginx() {
-    let args = parse(&["--healthz-port=9000", "--enable-metrics", "--disable-catch-all=false", "-v=5"]);
+    let args = parse(&["--healthz-port=9000", "--enable-metrics", "--disable-leader-election=false", "-v=5"]);
     let loaded = Inputs { flags: args.unwrap().flags, ..Inputs::default() }.load().unwrap();
     assert_eq!(loaded.settings.admin_port, 9000);
     assert_eq!(loaded.settings.log_level.as_str(), "debug");
     let notices: Vec<_> = loaded.notices.iter().map(ToString::to_string).collect();
     insta::assert_snapshot!(notices.join("\n"), @r"
-    --disable-catch-all: has no effect: it is always off
+    --disable-leader-election: has no effect: it is always off
     --enable-metrics: has no effect: the admin port always serves metrics
     ");
 }

@@ -55,17 +55,16 @@ pub(super) fn alias(flag: &str, value: &Raw) -> Option<Treatment> {
 const NGINX: &str = "it configures nginx internals";
 const METRICS: &str = "docs/metrics.md lists the metrics and their labels";
 const PASSTHROUGH: &str = "TLS passthrough needs no separate port";
-const GEOIP: &str = "there is no GeoIP database";
+const GEOIP: &str = "it requires `use-geoip2`, which is not supported";
 const KUBECONFIG: &str = "set the API server and its CA in a kubeconfig file (`--kubeconfig`)";
 
 /// Sorted by name.
 const FLAGS: &[(&str, Takes, Rule)] = &[
     ("apiserver-host", Value, Unsupported("", KUBECONFIG)),
-    ("bucket-factor", Value, NotNeeded(METRICS)),
+    ("bucket-factor", Value, Unsupported("0", "there are no native histograms; use `--time-buckets`")),
     ("certificate-authority", Value, Unsupported("", KUBECONFIG)),
     ("deep-inspect", Switch, NotNeeded("annotations cannot inject configuration")),
     ("default-server-port", Value, NotNeeded(NGINX)),
-    ("disable-catch-all", Switch, Unsupported("", "Ingresses without a host are served")),
     (
         "disable-full-test",
         Switch,
@@ -74,12 +73,19 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
     (
         "disable-leader-election",
         Switch,
-        NotNeeded("the replicas always elect a leader, which writes the status of Ingresses"),
+        Unsupported(
+            "",
+            "the replicas always elect a leader; to write no status, use `--update-status=false`",
+        ),
     ),
     ("disable-svc-external-name", Switch, NotNeeded("use the setting `allow-external-name`")),
     ("disable-sync-events", Switch, NotNeeded("there are no Events about reloads")),
     ("dynamic-configuration-retries", Value, NotNeeded(NGINX)),
-    ("election-ttl", Value, NotNeeded("a replica that stops renewing the Lease loses it after 15 s")),
+    (
+        "election-ttl",
+        Value,
+        Unsupported("30s", "a replica that stops renewing the Lease loses it after 15 s"),
+    ),
     ("enable-annotation-validation", Switch, NotNeeded("annotations are always validated")),
     ("enable-metrics", Switch, NotNeeded("the admin port always serves metrics")),
     (
@@ -91,29 +97,23 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
     ("healthz-host", Value, NotNeeded("use the setting `admin-bind-address`")),
     ("healthz-port", Value, NotNeeded("use the setting `admin-port`")),
     ("internal-logger-address", Value, NotNeeded(NGINX)),
-    ("length-buckets", Value, NotNeeded(METRICS)),
-    ("max-buckets", Value, NotNeeded(METRICS)),
+    ("max-buckets", Value, NotNeeded("it requires `--bucket-factor`")),
     ("maxmind-edition-ids", Value, NotNeeded(GEOIP)),
     ("maxmind-license-key", Value, NotNeeded(GEOIP)),
     ("maxmind-mirror", Value, NotNeeded(GEOIP)),
     ("maxmind-retries-count", Value, NotNeeded(GEOIP)),
     ("maxmind-retries-timeout", Value, NotNeeded(GEOIP)),
-    ("metrics-per-host", Switch, NotNeeded(METRICS)),
-    ("metrics-per-undefined-host", Switch, NotNeeded(METRICS)),
     ("monitor-max-batch-size", Value, NotNeeded(METRICS)),
     ("post-shutdown-grace-period", Value, NotNeeded("the process exits when its last connection has closed")),
     ("profiler-address", Value, NotNeeded("there is no Go profiler")),
     ("profiler-port", Value, NotNeeded("there is no Go profiler")),
     ("profiling", Switch, NotNeeded("there is no Go profiler")),
-    ("report-status-classes", Switch, Unsupported("", METRICS)),
     ("shutdown-grace-period", Value, Unsupported("0", "use a `preStop` hook with `sleep`")),
-    ("size-buckets", Value, NotNeeded(METRICS)),
     ("ssl-passthrough-proxy-port", Value, NotNeeded(PASSTHROUGH)),
     ("status-port", Value, NotNeeded(NGINX)),
     ("status-update-interval", Value, NotNeeded("the status is written when addresses change")),
     ("stream-port", Value, NotNeeded(NGINX)),
     ("sync-period", Value, NotNeeded("all changes are watched")),
     ("sync-rate-limit", Value, NotNeeded("there are no reloads")),
-    ("time-buckets", Value, NotNeeded(METRICS)),
     ("v", Value, NotNeeded("use the setting `log-level`")),
 ];

@@ -1,7 +1,7 @@
 //! ConfigMap keys of ingress-nginx.
 
-use super::Rule::{self, Expects, Firewall, NotNeeded, Snippet, UnrelatedSnippet, Unsupported};
-use super::{Treatment, snippet};
+use super::Rule::{self, Differs, Expects, Firewall, NotNeeded, UnrelatedSnippet, Unsupported};
+use super::Treatment;
 use crate::field::Unit;
 use crate::value::{Raw, Scalar};
 
@@ -18,7 +18,6 @@ pub(super) fn alias(key: &str, value: &Raw) -> Option<Treatment> {
         "worker-processes" => ("workers", text.to_owned()),
         // 0 means the limit of open files.
         "max-worker-connections" if text != "0" => ("max-connections", text.to_owned()),
-        "http-snippet" => return snippet::with_redirect_port(text),
         "large-client-header-buffers" => ("client-max-header-bytes", buffers(text)?.to_string()),
         _ => return None,
     };
@@ -44,10 +43,8 @@ fn buffers(text: &str) -> Option<u64> {
 }
 
 const NGINX: &str = "it configures nginx internals";
-const INJECTION: &str = "annotations cannot inject configuration";
 const STDOUT: &str = "logs are written to stdout";
-const STREAMS: &str = "it only affects TCP and UDP services";
-const FIREWALL: &str = "web application firewalls are not supported";
+const FIREWALL: &str = "run the firewall beside the gateway, see docs/companions.md#a-firewall";
 const TICKETS: &str = "sessions are only resumed with tickets";
 const SYSLOG: &str = "it requires `enable-syslog`";
 const ANNOTATION: &str = "use the annotation of the same name";
@@ -56,23 +53,24 @@ const NOT_YET: &str = "not implemented";
 /// Sorted by name. Keys of [`alias`] are listed for the case of invalid values.
 pub(super) const KEYS: &[(&str, Rule)] = &[
     ("access-log-params", NotNeeded(STDOUT)),
-    ("access-log-path", NotNeeded(STDOUT)),
-    ("annotation-value-word-blocklist", NotNeeded(INJECTION)),
-    ("annotations-risk-level", NotNeeded(INJECTION)),
+    ("access-log-path", Differs(&["/dev/stdout", "/var/log/nginx/access.log"], STDOUT)),
     ("app-root", Unsupported("", ANNOTATION)),
     ("bind-address-ipv*", Unsupported("", "use the setting `bind-address`")),
     ("client-body-buffer-size", NotNeeded(NGINX)),
     ("client-header-buffer-size", NotNeeded(NGINX)),
     ("debug-connections", NotNeeded("use the setting `log-level`, which applies to all connections")),
-    ("default-type", NotNeeded("the type from the backend is not changed")),
+    ("default-type", Differs(&["text/html"], "use `default_type` in the snippet that responds")),
     ("disable-access-log", Expects("true or false")),
     ("disable-http-access-log", Expects("true or false")),
-    ("disable-ipv6", NotNeeded("use the setting `bind-address`")),
-    ("disable-ipv6-dns", NotNeeded("IPv4 and IPv6 addresses are used")),
-    ("disable-stream-access-log", NotNeeded(STREAMS)),
-    ("enable-access-log-for-default-backend", NotNeeded("all requests are logged")),
+    ("disable-ipv6", Unsupported("", "use the setting `bind-address`")),
+    ("disable-ipv6-dns", Unsupported("", "the IPv4 and IPv6 addresses of a name are used")),
+    ("disable-stream-access-log", Unsupported("", "`access-log` covers TCP and UDP services too")),
+    (
+        "enable-access-log-for-default-backend",
+        Differs(&["true"], "requests without a route are always logged"),
+    ),
     ("enable-aio-write", NotNeeded(NGINX)),
-    ("enable-auth-access-log", NotNeeded("all requests are logged")),
+    ("enable-auth-access-log", Differs(&["false"], "only the request of the client is logged")),
     // Only detects by default. Rules that deny requests are enabled by `modsecurity-snippet`.
     ("enable-modsecurity", Unsupported("", FIREWALL)),
     ("enable-multi-accept", NotNeeded(NGINX)),
@@ -80,27 +78,28 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("enable-serial-reloads", NotNeeded("there are no reloads")),
     ("enable-syslog", Unsupported("", STDOUT)),
     ("error-log-level", Expects("emerg, alert, crit, error, warn, notice, info or debug")),
-    ("error-log-path", NotNeeded("logs are written to stderr")),
-    ("forwarded-for-proxy-protocol-header", NotNeeded("this header is not needed")),
+    ("error-log-path", Differs(&["/dev/stderr", "/var/log/nginx/error.log"], "logs are written to stderr")),
+    (
+        "forwarded-for-proxy-protocol-header",
+        Differs(&[], "backends get the client address in X-Real-IP and X-Forwarded-For"),
+    ),
     ("forwarded-host-header", Unsupported("X-Forwarded-Host", NOT_YET)),
     ("geoip*", NotNeeded("it requires `use-geoip2`")),
-    ("global-allowed-response-headers", NotNeeded("`custom-headers` needs no allowlist")),
     (
         "global-rate-limit-memcached-*",
         Unsupported("", "name a Valkey or Redis server in `rate-limit-server`"),
     ),
     ("grpc-buffer-size-kb", NotNeeded(NGINX)),
-    ("gzip-disable", NotNeeded("it only affects obsolete browsers")),
-    ("http-access-log-path", NotNeeded(STDOUT)),
-    ("http-snippet", Snippet),
+    ("gzip-disable", Unsupported("", "responses are compressed for every client that accepts it")),
+    ("http-access-log-path", Differs(&["/dev/stdout"], STDOUT)),
     ("http2-max-field-size", NotNeeded("use the setting `client-max-header-bytes`")),
     ("http2-max-header-size", NotNeeded("use the setting `client-max-header-bytes`")),
     ("http2-max-requests", NotNeeded("use the setting `keep-alive-requests`")),
-    ("ignore-invalid-headers", NotNeeded("requests with invalid headers are always rejected")),
+    ("ignore-invalid-headers", Differs(&["true"], "requests with invalid headers are rejected")),
     ("jaeger-*", NotNeeded("it was removed from ingress-nginx")),
     ("large-client-header-buffers", Expects("a number and a size, such as 4 16k")),
     ("limit-conn-zone-variable", Unsupported("$binary_remote_addr", "limits apply per client address")),
-    ("log-format-stream", NotNeeded(STREAMS)),
+    ("log-format-stream", Differs(&[], "TCP and UDP services are logged in the format of requests")),
     ("lua-shared-dicts", NotNeeded(NGINX)),
     ("main-snippet", UnrelatedSnippet),
     ("map-hash-bucket-size", NotNeeded(NGINX)),
@@ -108,27 +107,40 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("max-worker-open-files", NotNeeded("only the limit of the system applies")),
     (
         "modsecurity-snippet",
-        Firewall(FIREWALL, "web application firewalls are not supported, and their rules may deny requests"),
+        Firewall(
+            FIREWALL,
+            "its rules may deny requests; run the firewall beside the gateway, see docs/companions.md#a-firewall",
+        ),
     ),
-    ("nginx-status-ipv*", NotNeeded("the admin port serves the status")),
+    (
+        "nginx-status-ipv*",
+        Differs(&["127.0.0.1", "::1"], "there is no /nginx_status; the admin port serves metrics"),
+    ),
     ("opentelemetry-config", NotNeeded(NGINX)),
+    ("plugins", Unsupported("", "no Lua code is run; use `auth-url` for a service that blocks clients")),
     ("preserve-trailing-slash", Unsupported("", ANNOTATION)),
     ("proxy-buffer-size", NotNeeded(NGINX)),
     ("proxy-buffers-number", NotNeeded(NGINX)),
     ("proxy-busy-buffers-size", NotNeeded(NGINX)),
     ("proxy-headers-hash-*", NotNeeded(NGINX)),
-    ("proxy-ssl-location-only", NotNeeded(NGINX)),
-    ("proxy-stream-next-upstream*", NotNeeded("use the setting `proxy-next-upstream-tries`")),
-    ("proxy-stream-responses", NotNeeded(STREAMS)),
+    ("proxy-ssl-location-only", NotNeeded("`proxy-ssl-*` always apply only to the paths of their Ingress")),
+    (
+        "proxy-stream-next-upstream*",
+        Differs(&["true", "600s", "3"], "use the setting `proxy-next-upstream-tries`"),
+    ),
+    ("proxy-stream-responses", Differs(&["1"], "a UDP session ends only when it is idle")),
     ("relative-redirects", Unsupported("", ANNOTATION)),
     ("reuse-port", NotNeeded("workers always have separate sockets")),
     ("server-name-hash-*", NotNeeded(NGINX)),
-    ("ssl-dh-param", NotNeeded("finite-field Diffie-Hellman is not supported")),
-    ("ssl-early-data", NotNeeded("early data is never accepted, because it can be replayed")),
-    ("ssl-prefer-server-ciphers", NotNeeded("the order of the server always applies")),
+    (
+        "ssl-dh-param",
+        Unsupported("", "clients need ECDHE, because finite-field Diffie-Hellman is not supported"),
+    ),
+    ("ssl-early-data", Unsupported("", "early data is never accepted, because it can be replayed")),
+    ("ssl-prefer-server-ciphers", Differs(&["true", "on"], "the order of the server always applies")),
     ("ssl-session-cache*", NotNeeded(TICKETS)),
     ("ssl-session-ticket-key", Unsupported("", "use the setting `ssl-session-ticket-secret`")),
-    ("stream-access-log-path", NotNeeded(STDOUT)),
+    ("stream-access-log-path", Differs(&["/dev/stdout"], STDOUT)),
     ("stream-snippet", UnrelatedSnippet),
     ("strict-validate-path-type", NotNeeded("paths are always validated")),
     ("syslog-*", NotNeeded(SYSLOG)),

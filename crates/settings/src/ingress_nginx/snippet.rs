@@ -17,6 +17,7 @@ const HARMLESS: &[&str] = &[
     "keepalive_*",
     "large_client_header_buffers",
     "limit_conn_zone",
+    "limit_req_log_level",
     "limit_req_zone",
     "log_*",
     "lua_package_path",
@@ -53,7 +54,7 @@ const NEVER_EXECUTED: &str = "nginx configuration is never executed";
 /// Limit for the length of a message.
 const MAX_NAMED: usize = 100;
 
-pub(super) fn treatment(snippet: &str) -> Treatment {
+fn treatment(snippet: &str) -> Treatment {
     let (restricting, others) = (unsafe_to_ignore(snippet), directives(snippet, |is_safe| is_safe));
     if restricting.is_empty() {
         return Treatment::Unsupported(never_executed(snippet).into());
@@ -65,9 +66,10 @@ pub(super) fn treatment(snippet: &str) -> Treatment {
     Treatment::Unenforced(why.into())
 }
 
-/// Converts the first `server` block that only redirects to HTTPS, as in the layout of ingress-nginx for AWS. `None`
-/// without one.
-pub(super) fn with_redirect_port(snippet: &str) -> Option<Treatment> {
+/// Returns the definitions of variables and zones, and what becomes of the rest. The first `server` block that only redirects to
+/// HTTPS, as in the layout of ingress-nginx for AWS, becomes `redirect-port`.
+pub fn split_http_snippet(snippet: &str) -> (Vec<&str>, Vec<Treatment>) {
+    let (mut definitions, mut treatments, mut rest) = (Vec::new(), Vec::new(), String::new());
     let (mut words, mut block, mut start, mut depth) = (Words(snippet), Vec::new(), 0, 0_usize);
     while let Some(word) = words.next() {
         block.push(word);
@@ -75,17 +77,21 @@ pub(super) fn with_redirect_port(snippet: &str) -> Option<Treatment> {
         if depth > 0 || !matches!(word, "}" | ";") {
             continue;
         }
-        if let Some((port, code)) = redirect(&block) {
+        let end = snippet.len() - words.0.len();
+        let text = snippet.get(std::mem::replace(&mut start, end)..end).unwrap_or_default();
+        if let ["map" | "geo", .., "}"] | ["limit_req_zone" | "limit_req_status", .., ";"] = block[..] {
+            definitions.push(text);
+        } else if let Some((port, code)) = redirect(&block).filter(|_| treatments.is_empty()) {
             let set = |key, value: u16| Treatment::SameAs(key, Raw::Text(value.to_string()));
-            let mut all = vec![set("redirect-port", port), set("redirect-port-code", code)];
-            let rest = format!("{}\n{}", snippet.get(..start)?, words.0);
-            all.extend(Words(&rest).next().map(|_| treatment(&rest)));
-            return Some(Treatment::Several(all));
+            treatments = vec![set("redirect-port", port), set("redirect-port-code", code)];
+        } else {
+            rest += text;
         }
         block.clear();
-        start = snippet.len() - words.0.len();
     }
-    None
+    rest += snippet.get(start..).unwrap_or_default();
+    treatments.extend(Words(&rest).next().map(|_| treatment(&rest)));
+    (definitions, treatments)
 }
 
 /// The port and the status code, if `block` is such a server.
@@ -114,7 +120,14 @@ fn redirect(block: &[&str]) -> Option<(u16, u16)> {
 pub(super) fn never_executed(snippet: &str) -> String {
     match directives(snippet, |_| true).join("`, `") {
         names if names.is_empty() => NEVER_EXECUTED.into(),
-        names => format!("{NEVER_EXECUTED}, so these directives have no effect: `{names}`"),
+        names => {
+            let recipe = if names.contains("proxy_cache") {
+                "; for a cache, see docs/companions.md#a-cache"
+            } else {
+                ""
+            };
+            format!("{NEVER_EXECUTED}, so these directives have no effect: `{names}`{recipe}")
+        }
     }
 }
 
@@ -179,12 +192,20 @@ impl<'a> Iterator for Words<'a> {
         let end = match first {
             '{' | '}' | ';' => 1,
             '"' | '\'' => string_end(self.0, first),
-            _ => self.0.find(|c: char| c.is_whitespace() || c == ';' || c == '{').unwrap_or(self.0.len()),
+            _ => word_end(self.0),
         };
         let (word, rest) = self.0.split_at(end.max(first.len_utf8()));
         self.0 = rest;
         Some(word)
     }
+}
+
+/// `${name}` is a variable, not a block.
+fn word_end(text: &str) -> usize {
+    let starts_block = |at| !text.split_at(at).0.ends_with('$');
+    let end =
+        text.char_indices().find(|(at, c)| c.is_whitespace() || *c == ';' || *c == '{' && starts_block(*at));
+    end.map_or(text.len(), |(at, _)| at)
 }
 
 /// Returns the end of the string at the start of `text`. Quotes can be escaped.
@@ -243,16 +264,14 @@ mod tests {
             format!("listen 2443; if ( $http_x_forwarded_proto != 'https' ) {{ {answer} }}"),
         ] {
             let server = format!("# TLS ends earlier\nserver {{ {inside} }}");
-            assert_eq!(with_redirect_port(&server), Some(Treatment::Several(port.to_vec())), "{inside}");
+            assert_eq!(split_http_snippet(&server).1, port, "{inside}");
             let beside = [&port[..], &[treatment("deny all; gzip on;")]].concat();
-            assert_eq!(
-                with_redirect_port(&format!("deny all;\n{server} gzip on;")),
-                Some(Treatment::Several(beside))
-            );
+            assert_eq!(split_http_snippet(&format!("deny all;\n{server} gzip on;")).1, beside);
         }
         for inside in ["listen 2443 ssl;", "listen 1; listen 2;", "listen 2443; deny all;", "server_name a;"]
         {
-            assert_eq!(with_redirect_port(&format!("server {{ {inside} {answer} }}")), None, "{inside}");
+            let server = format!("server {{ {inside} {answer} }}");
+            assert_eq!(split_http_snippet(&server).1, [treatment(&server)], "{inside}");
         }
     }
 
@@ -266,7 +285,7 @@ mod tests {
 
         #[test]
         fn never_panics(snippet in "[a-z\"'\\\\{};# \nü]{0,60}") {
-            let _ = (unsafe_to_ignore(&snippet), with_redirect_port(&snippet));
+            let _ = (unsafe_to_ignore(&snippet), split_http_snippet(&snippet));
         }
     }
 }

@@ -46,25 +46,26 @@ fn tables_are_sorted() {
 #[test]
 fn does_not_warn_about_default_values() {
     for (name, rule) in keys::KEYS {
-        let [off, empty] = ["false", ""].map(|value| rule.apply(&text(value)));
+        let default =
+            if let Rule::Differs(values, _) = rule { values.first().unwrap_or(&"") } else { "false" };
+        let [off, empty] = [default, ""].map(|value| rule.apply(&text(value)));
         assert!(matches!(off, Treatment::NotNeeded(_)) && off.clone() == empty, "{name}: {off:?}, {empty:?}");
     }
     for (key_name, value) in [("limit-conn-zone-variable", "$binary_remote_addr"), ("app-root", "off")] {
         assert!(matches!(key(key_name, &text(value)), Some(Treatment::NotNeeded(_))), "{key_name}");
     }
-    assert!(matches!(key("app-root", &text("/a")), Some(Treatment::Unsupported(_))));
+    for (name, value) in [("app-root", "/a"), ("ignore-invalid-headers", "false"), ("plugins", "bouncer")] {
+        assert!(matches!(key(name, &text(value)), Some(Treatment::Unsupported(_))), "{name}");
+    }
 }
 
 #[test]
 fn reports_unenforced_restrictions() {
-    for (name, value) in [
-        ("http-snippet", "deny all;"),
-        ("http-snippet", "auth_request /a;"),
-        ("modsecurity-snippet", "SecRuleEngine On"),
-    ] {
-        assert!(matches!(key(name, &text(value)), Some(Treatment::Unenforced(_))), "{name}");
+    for snippet in ["deny all;", "map $a $b { c d; } auth_request /a;", "limit_req zone=all;"] {
+        assert!(matches!(split_http_snippet(snippet).1[..], [Treatment::Unenforced(_)]), "{snippet}");
     }
-    assert!(matches!(key("http-snippet", &text("add_header a b;")), Some(Treatment::Unsupported(_))));
+    assert!(matches!(key("modsecurity-snippet", &text("SecRuleEngine On")), Some(Treatment::Unenforced(_))));
+    assert!(matches!(split_http_snippet("add_header a b;").1[..], [Treatment::Unsupported(_)]));
 }
 
 #[test]

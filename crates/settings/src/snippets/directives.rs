@@ -6,6 +6,7 @@
 mod bodies;
 mod conditions;
 pub(super) mod declarations;
+mod error_pages;
 mod fields;
 mod forwarding;
 mod hints;
@@ -26,12 +27,16 @@ use super::error::{Cause, Causes};
 use super::locations::{LocationBlock, LocationPath};
 use super::places::{self, Place};
 use super::proxying::ServicePort;
+use super::rate_rules::{self, RateRule};
 use super::request_text::{RequestText, unknown_variables};
 use super::script::{Branch, Condition, Statement};
 use super::syntax::Directive;
 use super::variables::is_reserved;
 use super::{Context, Origin, Snippet, SnippetError};
 use crate::modsecurity;
+
+/// In one block.
+const MAX_RATE_RULES: usize = 8;
 
 /// What holds for all blocks of a snippet.
 struct Scope<'a> {
@@ -42,6 +47,8 @@ struct Scope<'a> {
     /// `None` in a setting.
     namespace: Option<&'a str>,
     dispensable: fn(&str) -> bool,
+    /// The outermost block, which has the named locations.
+    directives: &'a [Directive],
 }
 
 /// What all blocks of a snippet contribute to.
@@ -51,6 +58,9 @@ struct Findings {
     gaps: Causes,
     left_out: BTreeSet<Box<str>>,
     services: BTreeSet<ServicePort>,
+    zones: BTreeSet<Box<str>>,
+    /// The variables of each `set` that is left out, with their `$`.
+    unassigned: Vec<String>,
 }
 
 type Group<'a> = fn(&mut Reader<'a>, &str, &[&str]) -> Option<()>;
@@ -76,21 +86,35 @@ pub(super) fn read(
     context: Context,
     origin: Origin<'_>,
 ) -> Result<Snippet, SnippetError> {
-    let declared = Declarations::of(directives)?;
+    let mut declared = Declarations::of(directives)?;
     let (namespace, others, dispensable): (_, _, fn(&str) -> bool) = match origin {
-        Origin::Setting { dispensable } => (None, &[][..], dispensable),
+        Origin::Setting { dispensable, variables } => (None, variables, dispensable),
         Origin::Annotation { namespace, variables } => (Some(namespace), variables, |_| false),
     };
-    let variables = &[others, &declared.names].concat();
-    let scope = Scope { root: context, variables, declared: &declared, namespace, dispensable };
-    let mut findings = Findings::default();
-    let snippet = Reader::new(context, context, &scope, &mut findings).read(directives);
-    let Findings { causes, gaps, left_out, services } = findings;
+    // A variable whose `set` is left out is unknown, so that no guard takes it for empty.
+    let (snippet, findings) = loop {
+        let variables = &[others, &declared.names].concat();
+        let scope =
+            Scope { root: context, variables, declared: &declared, namespace, dispensable, directives };
+        let mut findings = Findings::default();
+        let snippet = Reader::new(context, context, &scope, &mut findings).read(directives);
+        if !declared.remove(&findings.unassigned) {
+            break (snippet, findings);
+        }
+    };
+    let Findings { causes, gaps, left_out, services, zones, .. } = findings;
     if !causes.listed.is_empty() {
         return Err(SnippetError::Unsupported(causes));
     }
     let (left_out, services) = (left_out.into_iter().collect(), services.into_iter().collect());
-    Ok(Snippet { variables: declared.names, left_out, gaps, services, ..snippet })
+    Ok(Snippet {
+        variables: declared.names,
+        left_out,
+        gaps,
+        services,
+        zones: zones.into_iter().collect(),
+        ..snippet
+    })
 }
 
 /// The directive that denies requests and has become a part of `arguments`, because a semicolon is missing.
@@ -131,6 +155,9 @@ impl<'a> Reader<'a> {
             if block.is_none() && (ignored::is_left_out(name, self.context) || (self.scope.dispensable)(name))
             {
                 self.remove_fields_of(name, &arguments);
+                self.findings
+                    .unassigned
+                    .extend(arguments.first().filter(|_| name == "set").map(|it| (*it).to_owned()));
                 self.findings.left_out.insert(name.as_str().into());
                 let values = arguments.iter().filter(|_| self.lacks_variable);
                 for unknown in values.flat_map(|value| unknown_variables(value, self.scope.variables)) {
@@ -177,7 +204,8 @@ impl<'a> Reader<'a> {
     fn simple(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let groups: &[Group<'a>] = match (self.context, self.level()) {
             (Context::If, Context::Login) => &[Self::statement],
-            (Context::If, _) => &[Self::statement, Self::response_field, Self::pass],
+            (Context::If, Context::Server) => &[Self::statement, Self::response_field, Self::pass],
+            (Context::If, _) => &[Self::statement, Self::response_field, Self::input_field, Self::pass],
             (Context::Login, _) if name.ends_with("_input_headers") => &[],
             (Context::Login, _) => &[Self::statement, Self::request_field, Self::tls],
             (Context::Server | Context::Route | Context::Location, _) => &[
@@ -190,6 +218,8 @@ impl<'a> Reader<'a> {
                 Self::access,
                 Self::limit,
                 Self::tls,
+                Self::rate,
+                Self::error_page,
             ],
         };
         match (name, arguments) {
@@ -213,6 +243,8 @@ impl<'a> Reader<'a> {
     fn with_block(&mut self, name: &str, arguments: &[&str], block: &[Directive]) -> Option<()> {
         match (name, self.context) {
             ("if", _) => self.branch(arguments, block),
+            // It is read where `error_page` names it.
+            ("location", Context::Server) if matches!(arguments, [name] if name.starts_with('@')) => Some(()),
             ("location", _) => self.location(arguments, block),
             ("limit_except", Context::Route | Context::Location) => self.limit_except(arguments, block),
             _ => None,
@@ -249,8 +281,8 @@ impl<'a> Reader<'a> {
             _ => Vec::new(),
         };
         statements.extend(block.statements);
-        let branch =
-            Branch { statements: statements.into(), fields: block.headers.response.into(), pass: block.pass };
+        let (fields, input) = (block.headers.response.into(), block.headers.input.into());
+        let branch = Branch { statements: statements.into(), fields, input, pass: block.pass };
         self.snippet.statements.push(Statement::If(condition, branch));
         Some(())
     }
@@ -282,6 +314,21 @@ impl<'a> Reader<'a> {
                 .add(Cause::Directive { name: "proxy_pass".into(), instead: hints::BALANCER });
         }
         self.snippet.locations.push(LocationBlock { path, snippet: snippet.into() });
+        Some(())
+    }
+
+    fn rate(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+        match (name, arguments) {
+            ("limit_req", _) => {
+                let rule =
+                    RateRule::parse(arguments).filter(|_| self.snippet.rates.rules.len() < MAX_RATE_RULES)?;
+                self.findings.zones.insert(rule.zone.clone());
+                self.snippet.rates.rules.push(rule);
+            }
+            ("limit_req_status", [status]) => self.snippet.rates.status = Some(rate_rules::status(status)?),
+            ("limit_req_log_level", [_]) | ("limit_req_dry_run", ["off"]) => {}
+            _ => return None,
+        }
         Some(())
     }
 

@@ -2,6 +2,8 @@
 //!
 //! Filling it is charged to the [`work`] allowance, and leaves out parts once that is exhausted.
 
+use std::net::IpAddr;
+
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use portcullis_base::work;
 
@@ -81,6 +83,19 @@ impl RequestText {
     }
 
     pub fn fill_bytes(&self, request: &RequestValues<'_>) -> Vec<u8> {
+        self.fill_with(|variable, out| variable.write(out, request))
+    }
+
+    /// The bytes that nginx hashes.
+    pub fn fill_for_hash(&self, request: &RequestValues<'_>) -> Vec<u8> {
+        self.fill_with(|variable, out| match (variable, request.client) {
+            (Variable::BinaryAddress, IpAddr::V4(address)) => out.extend(address.octets()),
+            (Variable::BinaryAddress, IpAddr::V6(address)) => out.extend(address.octets()),
+            _ => variable.write(out, request),
+        })
+    }
+
+    fn fill_with(&self, write: impl Fn(&Variable, &mut Vec<u8>)) -> Vec<u8> {
         let mut filled = Vec::new();
         for piece in &self.0 {
             match piece {
@@ -88,7 +103,7 @@ impl RequestText {
                     filled.extend_from_slice(text.as_bytes())
                 }
                 Piece::Text(_) => break,
-                Piece::Variable(variable) => variable.write(&mut filled, request),
+                Piece::Variable(variable) => write(variable, &mut filled),
             }
         }
         filled
@@ -228,7 +243,7 @@ pub fn unknown_variables<'a>(text: &'a str, own: &'a [Box<str>]) -> impl Iterato
 }
 
 /// Without `$`.
-pub(super) fn variable_names(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn variable_names(text: &str) -> impl Iterator<Item = &str> {
     text.split('$').skip(1).map(|part| split_name(part).0).filter(|name| !name.is_empty())
 }
 
@@ -275,6 +290,7 @@ mod tests {
             has_underscores: text.contains("both"),
             assigned: None,
             of_owner: None,
+            definitions: None,
             connection: None,
             route: None,
             response: None,

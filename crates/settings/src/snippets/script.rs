@@ -7,7 +7,7 @@ use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 
 use super::facts::ResponseValues;
-use super::header_rules::ResponseRule;
+use super::header_rules::{InputRule, ResponseRule};
 use super::locations::matches_path;
 use super::proxying::{ProxyPass, ServicePort};
 use super::request_text::{Assigned, RequestText, RequestValues};
@@ -46,6 +46,7 @@ impl Statement {
 pub struct Branch {
     pub statements: Box<[Statement]>,
     pub fields: Box<[ResponseRule]>,
+    pub input: Box<[InputRule]>,
     pub pass: Option<Arc<ProxyPass>>,
 }
 
@@ -113,6 +114,8 @@ pub struct Course {
     pub written: Option<String>,
     /// `$proxy_upstream_name`.
     pub backend: Option<ServicePort>,
+    /// Of the `if` blocks that were entered.
+    pub input: Vec<InputRule>,
     /// Of the last `if` that was entered.
     pub pass: Option<Arc<ProxyPass>>,
 }
@@ -162,12 +165,13 @@ impl Run<'_> {
                 if !self.holds(condition) {
                     return None;
                 }
-                work::spend(4 * self.fields.len() + 500 * branch.fields.len());
+                work::spend(4 * self.fields.len() + 500 * (branch.fields.len() + branch.input.len()));
                 // The fields of a block replace those that `add_header` sets around it.
                 if branch.fields.iter().any(ResponseRule::is_added) {
                     self.fields.retain(|rule| !rule.is_added());
                 }
                 self.fields.extend(branch.fields.iter().cloned());
+                self.course.input.extend(branch.input.iter().cloned());
                 self.course.pass.clone_from(&branch.pass);
                 self.steps(&branch.statements)
             }

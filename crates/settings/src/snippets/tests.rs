@@ -38,6 +38,7 @@ fn outcome(snippet: &str) -> (String, Option<String>) {
         headers: &headers,
         has_underscores: false,
         assigned: None,
+        definitions: None,
         of_owner: None,
         connection: None,
         route: None,
@@ -247,7 +248,7 @@ fn services_are_named_by_their_dns_name_or_their_upstream() {
     ] {
         assert_eq!(causes(text, Context::Server), "proxy_pass", "{text}");
     }
-    let origin = Origin::Setting { dispensable: |_| false };
+    let origin = Origin::Setting { dispensable: |_| false, variables: &[] };
     assert!(
         Snippet::parse("location / { proxy_pass http://web.shop.svc; }", Context::Server, origin).is_err()
     );
@@ -292,7 +293,7 @@ proptest! {
         text in "(add_header|if|\\(|\\)|return|rewrite|set|location|limit_except|proxy_pass http://|expires|sub_filter|a_by_lua_block|~|[a-z0-9/]| |\"|'|;|\\{|\\}|#|\\\\|\n|\\$|\\PC){0,30}",
     ) {
         let _ = read(&text);
-        let _ = Snippet::parse(&text, Context::Server, Origin::Setting { dispensable: |_| true });
+        let _ = Snippet::parse(&text, Context::Server, Origin::Setting { dispensable: |_| true, variables: &[] });
         let _ = Snippet::parse(&text, Context::Login, ANNOTATION);
     }
 }

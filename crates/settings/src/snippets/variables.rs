@@ -68,6 +68,8 @@ pub(super) enum Variable {
     Path,
     Query,
     ClientAddress,
+    /// Written as text too, except in the key of a hash.
+    BinaryAddress,
     User,
     Field(HeaderName),
     Cookie(Box<str>),
@@ -91,6 +93,12 @@ pub(super) enum Variable {
     Group(usize),
 }
 
+/// The variables of `map` and `geo`.
+pub trait Defined {
+    /// `None` if the variable is not defined.
+    fn value(&self, name: &str, request: &RequestValues<'_>) -> Option<Vec<u8>>;
+}
+
 /// Values of the variables for one request.
 #[derive(Clone, Copy)]
 pub struct RequestValues<'a> {
@@ -111,6 +119,8 @@ pub struct RequestValues<'a> {
     pub assigned: Option<&'a Assigned>,
     /// Set for the rules of a host on the route of a guest, whose variables and groups they do not read.
     pub of_owner: Option<&'a OwnerVariables>,
+    /// For the variables that no snippet has assigned.
+    pub definitions: Option<&'a dyn Defined>,
     pub connection: Option<&'a dyn Facts<ConnectionFact>>,
     pub route: Option<&'a dyn Facts<RouteFact>>,
     pub response: Option<&'a ResponseValues<'a>>,
@@ -237,7 +247,8 @@ impl Variable {
             "escaped_request_uri" => Self::EscapedTarget,
             "uri" | "document_uri" => Self::Path,
             "args" | "query_string" => Self::Query,
-            "remote_addr" | "binary_remote_addr" | "the_real_ip" => Self::ClientAddress,
+            "remote_addr" | "the_real_ip" => Self::ClientAddress,
+            "binary_remote_addr" => Self::BinaryAddress,
             "remote_user" => Self::User,
             "proxy_add_x_forwarded_for" => Self::ForwardedFor,
             "https" => Self::Https,
@@ -322,7 +333,7 @@ impl Variable {
             Self::EscapedTarget => percent_encode(request.target.as_bytes(), COMPONENT).for_each(text),
             Self::Path => text(&decoded_path(if rewritten.is_some() { path } else { request.path })),
             Self::Query => text(query),
-            Self::ClientAddress => _ = write!(out, "{}", request.client),
+            Self::ClientAddress | Self::BinaryAddress => _ = write!(out, "{}", request.client),
             Self::User => out.extend(user(request.headers).unwrap_or_default()),
             Self::Field(name) => write_field(out, name, request),
             Self::Cookie(name) => {
@@ -353,12 +364,13 @@ impl Variable {
                 None => request.route.into_iter().for_each(|it| it.write(*fact, out)),
             },
             Self::Response(fact) => fact.write(out, &request.response_so_far()),
-            Self::Own(name) => {
-                let own = request.variable(name);
-                out.extend_from_slice(
-                    own.or_else(|| request.inherited?.assigned.get(name)).unwrap_or_default(),
-                );
-            }
+            Self::Own(name) => match request.variable(name).or_else(|| request.inherited?.assigned.get(name))
+            {
+                Some(value) => out.extend_from_slice(value),
+                None => {
+                    out.extend(request.definitions.and_then(|it| it.value(name, request)).unwrap_or_default())
+                }
+            },
             Self::Group(group) => {
                 let assigned = request.of_owner.map(|it| &it.assigned).or(request.assigned);
                 text(assigned.and_then(|it| it.groups.get(*group)).map_or("", String::as_str));

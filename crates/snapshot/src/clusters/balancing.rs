@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_settings::choices::LoadBalance;
+
+use crate::affinity::{Affinity, Hashing};
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Balancing {
     /// Endpoints that fail while their peers succeed are ejected.
@@ -11,6 +15,17 @@ pub struct Balancing {
     pub slow_start: Option<Duration>,
     /// `None` if the gateway does not follow hints, or no endpoint has one.
     pub hints: Option<ZoneHints>,
+    /// Only with the controller class of ingress-nginx.
+    pub shared: Option<Box<SharedByIngresses>>,
+}
+
+/// What one Ingress states for a Service port. It applies to the other Ingresses of the port, unless they state
+/// their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SharedByIngresses {
+    pub affinity: Option<Arc<Affinity>>,
+    pub hash_by: Option<Arc<Hashing>>,
+    pub balance: Option<LoadBalance>,
 }
 
 /// The zone hints of EndpointSlices, as they apply to this replica. Only `Followed` has an effect.

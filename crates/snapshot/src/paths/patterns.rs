@@ -1,6 +1,6 @@
 //! Regular expressions as paths (`use-regex` and `rewrite-target`).
 //!
-//! A pattern matches case-insensitively at the start of a path. Look-around and backreferences are not supported.
+//! A pattern matches case-insensitively at the start of a path. Look-behind and backreferences are not supported.
 //! Canonical paths are ASCII, so classes such as `\w` are ASCII-only.
 
 use std::borrow::Cow;
@@ -48,7 +48,7 @@ impl PathPattern {
             return Err(PathError::NotAbsolute.into());
         }
         Ok(Self::of(if Self::needs_automaton(text) {
-            Form::Regex(BoundedRegex::with(&escape_foreign(text), OF_INGRESS, BOUNDS)?)
+            Form::Regex(BoundedRegex::with_look_ahead(&escape_foreign(text), OF_INGRESS, BOUNDS)?)
         } else if text.contains('.') {
             Form::Dotted(text.replace(' ', "%20").into())
         } else {
@@ -180,10 +180,10 @@ fn is_foreign(char: char) -> bool {
     !char.is_ascii_graphic() || matches!(char, '"' | '<' | '>' | '`')
 }
 
-/// Escapes characters that canonical paths never contain, such as a space or `ü`. Patterns with a class are left
-/// unchanged: the parser rejects them, or they never match.
+/// Escapes characters that canonical paths never contain, such as a space or `ü`. Patterns with a class or a named
+/// group are left unchanged: the parser rejects those characters, or they never match.
 fn escape_foreign(text: &str) -> Cow<'_, str> {
-    if text.contains('[') || !text.contains(is_foreign) {
+    if ["[", "(?<", "(?P<"].iter().any(|syntax| text.contains(syntax)) || !text.contains(is_foreign) {
         return text.into();
     }
     let mut out = String::with_capacity(text.len());

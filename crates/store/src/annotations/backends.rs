@@ -19,9 +19,9 @@ const PROTOCOL: Reader<BackendProtocol> = Reader {
         "GRPC" => Ok(BackendProtocol::H2c),
         "GRPCS" => Ok(BackendProtocol::Grpcs),
         "AUTO_HTTP" => Ok(BackendProtocol::ClientScheme),
-        "FCGI" => {
-            Err(Invalid::Refused("put a web server such as nginx or Caddy in front of the application"))
-        }
+        "FCGI" => Err(Invalid::Refused(
+            "put a web server in front of the application, see docs/companions.md#fastcgi",
+        )),
         _ => Err(Invalid::Value),
     },
 };
@@ -73,7 +73,8 @@ const TRIES: Reader<u32> = Reader { expects: "a whole number", read: |value| who
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Protocol of the endpoints, not case-sensitive: `HTTP` (HTTP/1.1), `HTTPS`, `GRPC` (HTTP/2 without TLS),
-    /// `GRPCS`, or `AUTO_HTTP` (the scheme in `X-Forwarded-Proto`). `FCGI` is not supported: requests get 503.
+    /// `GRPCS`, or `AUTO_HTTP` (the scheme in `X-Forwarded-Proto`; with the controller class of ingress-nginx, that of
+    /// the connection). `FCGI` [needs a web server](companions.md#fastcgi): requests get 503.
     "backend-protocol": PROTOCOL => |stated, protocol| stated.route.backend.protocol = Some(protocol),
         Ignored, "`HTTP`", "GRPC";
     /// `close` opens a new connection to the backend for each request. WebSockets work with every value.

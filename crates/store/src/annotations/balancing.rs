@@ -36,6 +36,7 @@ pub fn balancing(
 ) -> (Balancing, Vec<Diagnostic>) {
     let ([ejects, slow_start], mut problems) = (&ROWS, Vec::new());
     let balancing = Balancing {
+        shared: None,
         ejects: read(ejects, readers::boolean, service, annotations, &mut problems)
             .unwrap_or(settings.eject_endpoints),
         slow_start: read(slow_start, readers::seconds, service, annotations, &mut problems),

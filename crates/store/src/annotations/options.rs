@@ -2,6 +2,8 @@
 
 use portcullis_settings::Settings;
 
+use super::author_limits::AuthorLimits;
+
 /// Default prefix of ingress-nginx annotations (setting `annotations-prefix`).
 pub const NGINX_PREFIX: &str = "nginx.ingress.kubernetes.io";
 
@@ -11,6 +13,7 @@ pub struct AnnotationOptions {
     pub prefix: Box<str>,
     /// Values may name Secrets and ConfigMaps of other namespaces.
     pub allows_other_namespaces: bool,
+    pub limits: AuthorLimits,
 }
 
 impl AnnotationOptions {
@@ -18,11 +21,12 @@ impl AnnotationOptions {
         Self {
             prefix: settings.annotations_prefix.as_str().into(),
             allows_other_namespaces: settings.allow_cross_namespace_resources,
+            limits: AuthorLimits::new(settings),
         }
     }
 
     pub fn with_prefix(prefix: &str) -> Self {
-        Self { prefix: prefix.into(), allows_other_namespaces: false }
+        Self { prefix: prefix.into(), allows_other_namespaces: false, limits: AuthorLimits::default() }
     }
 }
 

@@ -107,7 +107,8 @@ pub const ROWS: &[Annotation] = annotations! {
     /// [another namespace](shared-hosts.md), it applies only within its own. A path matches if the request path starts
     /// with a match, regardless of case and `pathType`. If several paths match, the longest one applies; if they are
     /// equally long, the last one in alphabetical order. The expression is compared with the canonical path: ASCII,
-    /// with escapes such as `%2F`. Lookaround and backreferences are not supported; paths that use them are reported
+    /// with escapes such as `%2F`. Up to four look-aheads work.
+    /// Look-behind and backreferences are not supported; paths that use them are reported
     /// (`InvalidPattern`) and not served.
     "use-regex": SWITCH => |stated, on| stated.host.paths = if on { PathSyntax::Patterns } else { PathSyntax::Plain },
         BOTH_SYNTAXES, "`false`", "true";

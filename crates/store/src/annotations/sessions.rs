@@ -59,7 +59,8 @@ const SAME_SITE: Reader<SameSite> = Reader {
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Sends requests with the same value to the same endpoint. If an endpoint is added or removed, as few requests
-    /// as possible move to another one. `affinity` takes precedence.
+    /// as possible move to another one. `affinity` takes precedence. With the controller class of ingress-nginx, a
+    /// value has [the same endpoint as there](migrating-from-ingress-nginx.md#sessions).
     "upstream-hash-by": TEXT => |stated, key| stated.sessions.hash_by = Some(key),
         Ignored, "round robin", "$http_x_tenant";
     /// Maps each value of `upstream-hash-by` to several endpoints, and selects one of them at random.
@@ -74,7 +75,8 @@ pub const ROWS: &[Annotation] = annotations! {
         Ignored, "the setting `load-balance`", "ewma";
     /// `cookie` enables session affinity (sticky sessions): a cookie identifies the endpoint. It contains no address,
     /// and all replicas of the gateway interpret it in the same way. If the endpoint is removed, the session moves to
-    /// another one; if it is unreachable, another one responds.
+    /// another one; if it is unreachable, another one responds. With the controller class of ingress-nginx, both
+    /// gateways [read the same cookie](migrating-from-ingress-nginx.md#sessions).
     "affinity": COOKIE => |stated, ()| stated.sessions.by_cookie = true,
         Ignored, "round robin", "cookie";
     /// `balanced`: a new endpoint takes over some of the sessions. `persistent`: a session stays with its endpoint
@@ -105,7 +107,8 @@ pub const ROWS: &[Annotation] = annotations! {
     "session-cookie-conditional-samesite-none":
         SWITCH => |stated, on| stated.sessions.cookie.conditional_same_site_none = on,
         Ignored, "`false`", "true";
-    /// Sets the attribute `Secure` of the session cookie.
+    /// Sets the attribute `Secure` of the session cookie. With the controller class of ingress-nginx, `false` has no
+    /// effect.
     "session-cookie-secure": SWITCH => |stated, on| stated.sessions.cookie.secure = Some(on),
         Ignored, "`true` if the client uses TLS, to the gateway or to a trusted load balancer", "true";
     /// If the endpoint of a session does not respond and another one does: `true` moves the session to the other

@@ -35,6 +35,9 @@ fn parse(value: &mut AnnotationValue<'_>, context: Context) -> Result<Owned, Inv
     if !snippet.left_out.is_empty() {
         let names = snippet.left_out.join(", ");
         value.without_effect.push(format!("These directives are not supported and have no effect: {names}."));
+        value.without_effect.extend(
+            names.contains("proxy_cache").then(|| "For a cache, see docs/companions.md#a-cache.".into()),
+        );
     }
     Ok((snippet, value.owner.clone()))
 }
@@ -97,6 +100,7 @@ fn note(annotation: &'static str, (snippet, owner): &Owned, stated: &mut Stated)
         backend: ServiceBackend { service: service.clone(), port: ServicePortRef::Number(*port) },
         is_foreign: service.namespace != owner.namespace,
     };
+    stated.route.zones.extend(snippet.zones.iter().map(|zone| (annotation, zone.clone())));
     stated.route.passed.extend(snippet.services.iter().map(passed));
 }
 

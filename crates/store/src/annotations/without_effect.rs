@@ -39,7 +39,7 @@ impl Treatment {
                 Severity::Warning,
                 "UnsupportedAnnotation",
                 format!(
-                    "{name} has no effect: attacks are not detected or logged. The routes are served, because these \
+                    "{name} has no effect: attacks are not detected or logged. It closes no route, because these \
                     rules deny no request. If the controller has a changed modsecurity.conf that does, {FIREWALL}."
                 ),
             )),
@@ -71,8 +71,7 @@ impl Treatment {
     }
 }
 
-const FIREWALL: &str =
-    "use a web application firewall in front of the gateway, or as the service of auth-url";
+const FIREWALL: &str = "run the firewall beside the gateway, see docs/companions.md#a-firewall";
 
 /// Sorted by name.
 pub const WITHOUT_EFFECT: &[(&str, Treatment)] = &[

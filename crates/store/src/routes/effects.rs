@@ -76,6 +76,8 @@ pub struct Effects {
     pub snippet_annotation: Option<&'static str>,
     /// The Services that its snippets forward to.
     pub passed: Vec<PassedService>,
+    /// The zones that its snippets name, each with the annotation.
+    pub zones: Vec<(&'static str, Box<str>)>,
     pub cors: Option<Arc<Cors>>,
     pub affinity: Option<Arc<Affinity>>,
     pub hash_by: Option<Arc<Hashing>>,
@@ -372,6 +374,7 @@ impl RouteDefaults {
                 buffers_body: settings.buffers_requests(),
                 buffers_response: settings.proxy_buffering.0,
                 is_tolerant: settings.is_tolerant(),
+                is_nginx,
                 follows_accel: is_nginx,
                 completes_location: is_nginx,
                 ..RoutePolicy::new(settings)
@@ -486,9 +489,9 @@ fn header_rules(defaults: &RouteDefaults, effects: &Effects) -> Option<Arc<Heade
     (!rules.is_empty()).then(|| Arc::new(rules))
 }
 
-/// The snippets of a route, if they do more than set header fields.
+/// The snippets of a route, if they do more than set header fields, or need the groups of its path.
 fn active_snippet(default: Option<&Arc<Snippet>>, own: Option<&Arc<Snippet>>) -> Option<Arc<Snippet>> {
-    let mut snippets = [default, own].into_iter().flatten().filter(|snippet| !snippet.is_passive());
+    let mut snippets = [default, own].into_iter().flatten().filter(|it| !it.is_passive() || it.reads_groups);
     let first = snippets.next()?.clone();
     Some(snippets.fold(first, |mut all, next| {
         Arc::make_mut(&mut all).extend(next);

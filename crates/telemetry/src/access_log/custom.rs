@@ -24,6 +24,8 @@ pub struct Details<'a> {
     /// Normalized and decoded. `None` if the target has no valid path.
     pub path: Option<&'a [u8]>,
     pub received: u64,
+    /// Bytes that count for the head of the response.
+    pub response_head: u64,
     /// Bytes of the response body, if the gateway compressed or changed it.
     pub original_length: Option<u64>,
     /// The backends that failed or redirected, or whose response was replaced.
@@ -32,6 +34,8 @@ pub struct Details<'a> {
     pub upstream: Option<Upstream>,
     /// Service and port of the backend.
     pub service: Option<(&'a str, &'a ServicePortRef)>,
+    /// Set if canaries are named apart from `service`. Empty for a request to the main backend.
+    pub canary: Option<&'a str>,
     pub forwarded_for: Option<&'a [u8]>,
     pub tls_version: &'a str,
     pub tls_cipher: &'a str,
@@ -103,7 +107,8 @@ impl Line<'_> {
             Variable::Https => self.text(if entry.tls { b"on" } else { b"" }),
             Variable::Host => self.text(entry.host),
             Variable::Status => self.literal(entry.status.as_str()),
-            Variable::Sent => digits::number(self.out, entry.bytes),
+            Variable::SentBody => digits::number(self.out, entry.bytes),
+            Variable::Sent => digits::number(self.out, entry.bytes.saturating_add(details.response_head)),
             Variable::Received => digits::number(self.out, details.received),
             Variable::Duration => digits::seconds(self.out, entry.duration),
             Variable::RequestId => self.text(entry.request_id),
@@ -146,7 +151,10 @@ impl Line<'_> {
             Variable::Ingress => self.text(ingress().map_or(&[], |ObjectName { name, .. }| name.as_bytes())),
             Variable::Service => self.text(details.service.map_or(&[], |(name, _)| name.as_bytes())),
             Variable::Port => self.port(details.service.map_or(&ServicePortRef::First, |(_, port)| port)),
-            Variable::AlternativeBackend => self.text(b""),
+            Variable::AlternativeBackend => match details.canary {
+                Some(name) => self.escape.write(self.out, name.as_bytes()),
+                None => self.text(b""),
+            },
         }
     }
 

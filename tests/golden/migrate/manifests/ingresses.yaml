@@ -58,16 +58,16 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
-  name: look-ahead
+  name: look-behind
   annotations:
     nginx.ingress.kubernetes.io/use-regex: "true"
 spec:
   ingressClassName: nginx
   rules:
-  - host: look-ahead.example.com
+  - host: look-behind.example.com
     http:
       paths:
-      - { path: '/(?!admin).*', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 80 } } } }
+      - { path: '/(?<!admin).*', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 80 } } } }
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -478,3 +478,53 @@ spec:
     http:
       paths:
       - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: sessions
+  annotations:
+    nginx.ingress.kubernetes.io/affinity: "cookie"
+    nginx.ingress.kubernetes.io/use-regex: "true"
+    nginx.ingress.kubernetes.io/service-upstream: "true"
+    nginx.ingress.kubernetes.io/upstream-hash-by: "$host"
+    nginx.ingress.kubernetes.io/upstream-hash-by-subset: "true"
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: sessions.example.com
+    http:
+      paths:
+      - { path: '/app/.*', pathType: ImplementationSpecific, backend: { service: { name: sessions, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: start-page
+  annotations:
+    nginx.ingress.kubernetes.io/app-root: "/start"
+    nginx.ingress.kubernetes.io/server-alias: "*.start.example.com"
+    nginx.ingress.kubernetes.io/client-body-buffer-size: "2x"
+spec:
+  ingressClassName: nginx
+  tls: [{ hosts: [start.example.com] }]
+  rules:
+  - host: start.example.com
+    http:
+      paths:
+      - { path: '/', pathType: Prefix, backend: { service: { name: sessions, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: start-page-canary
+  annotations:
+    nginx.ingress.kubernetes.io/canary: "true"
+    nginx.ingress.kubernetes.io/canary-weight: "10"
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: start.example.com
+    http:
+      paths:
+      - { path: '/', pathType: ImplementationSpecific, backend: { service: { name: next, port: { number: 80 } } } }

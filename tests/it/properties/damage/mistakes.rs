@@ -66,7 +66,7 @@ impl Damage {
     }
 
     fn unsupported_pattern(rng: &mut Rng, site: &Site) -> Self {
-        let pattern = pick(rng, &["/(?!shop).*", "/admin(?=/).*", "/(admin|staff"]);
+        let pattern = pick(rng, &["/(?<!shop).*", "/admin(?<=/).*", "/(admin|staff"]);
         let text = if !site.is_route {
             let annotated = site
                 .text

@@ -121,7 +121,7 @@ fn an_invalid_regular_expression_is_denied() {
         regex["metadata"]["annotations"] = json!({ "portcullis.dev/use-regex": "true" });
         regex
     };
-    let decision = world.judge(None, &regex("/(?!new)"));
+    let decision = world.judge(None, &regex("/(?<!new)"));
     assert!(decision.refusals.len() == 1 && decision.refusals[0].contains("look-around"), "{decision:?}");
     assert_eq!(world.judge(None, &regex("/new.*")).refusals, [""; 0]);
     world.apply(API_VERSION, "Ingress", &ingress("odd", "a.example.com", "/odd(", LATER));

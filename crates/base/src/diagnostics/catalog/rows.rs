@@ -75,6 +75,8 @@ topics! {
         EmptyAnnotation: "An access annotation is empty, so requests are served without it.", "Set it, or remove it.";
         ForeignAnnotation: "An annotation of another controller, or one with a wrong prefix, has no effect.",
             "Use its counterpart in [annotations](annotations.md).";
+        ForbiddenByOperator: "The Ingress breaks a limit that the settings put on authors, so it is not served.",
+            "Remove what the message names; see [limits on authors](shared-hosts.md#limits-on-authors).";
         IncompleteAnnotation: "An access annotation lacks the one that it belongs to.",
             "Add the named one, or remove it.";
         InvalidAnnotation: "The value is invalid, or the name misspelled; if the annotation restricts access, requests get 503.",
@@ -228,7 +230,7 @@ topics! {
         CertificateExpired: "The certificate has expired.", "Renew it.";
         CertificateExpiring: "The certificate expires soon.", "Renew it.";
         CertificateInvalid: "A certificate cannot be decoded.", "Replace it.";
-        CertificateLoaded: "A Normal Event: the first certificate of a Secret is served.", "Nothing.";
+        CertificateLoaded: "A Normal Event: a Secret that was missing or invalid is served.", "Nothing.";
         CertificateMissing: "There is a key, but no certificate.", "Add the certificate in PEM.";
         CertificateNotIssued: "An automatic certificate could not be issued.",
             "Remove the cause in the message; see [ACME](acme.md).";

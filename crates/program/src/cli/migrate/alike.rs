@@ -21,6 +21,7 @@ const REASONS: &[&str] = &[
     "EmptyAnnotation",
     "EmptyRule",
     "EncodedTwice",
+    "ForbiddenByOperator",
     "ForeignAnnotation",
     "GuardOutranked",
     "HostConflict",

@@ -10,6 +10,7 @@ use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::text;
 use portcullis_settings::Settings;
+use portcullis_settings::log_line::NGINX_DEFAULT;
 use portcullis_store::manifest::{Expansion, documents};
 use serde_json::{Value, json};
 
@@ -168,6 +169,9 @@ impl Values {
             json!(entries)
         };
         self.set("controller.config", copied(&controller.config));
+        if !controller.config.contains_key("log-format-upstream") {
+            self.set("controller.config.log-format-upstream", json!(NGINX_DEFAULT));
+        }
         self.set("controller.extraArgs", copied(&controller.flags));
         self.set("controller.extraArgs.update-status", json!("false"));
         self.set("controller.ingressClass", json!(settings.ingress_class));

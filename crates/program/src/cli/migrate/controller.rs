@@ -63,9 +63,9 @@ impl Controller {
 
     /// Whether the defaults of its version forbid snippet annotations, which the gateway allows by default.
     pub fn forbids_snippets(&self) -> bool {
-        let level = self.config.get("annotations-risk-level").map(|it| it.eq_ignore_ascii_case("critical"));
+        let has_level = self.config.contains_key("annotations-risk-level");
         !self.config.contains_key("allow-snippet-annotations") && self.version >= Some((1, 9))
-            || !level.unwrap_or(self.version < Some((1, 12)))
+            || !has_level && self.version >= Some((1, 12))
     }
 
     fn class(&self) -> &str {

@@ -79,10 +79,57 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
     },
     Difference {
         reason: "SessionStartsAgain",
-        subject: "affinity",
-        message: "A session that started at ingress-nginx gets a new cookie with its first request here, and possibly \
-                  another endpoint.",
+        subject: "subsets, a rewritten path as hash, or conflicting sessions",
+        message: "A user can get another endpoint than in ingress-nginx: subsets differ, $uri is hashed before \
+                  rewrite-target, and each Ingress keeps its own cookie name and hashed value for a Service port.",
         request: conditions::session_starts_again,
+    },
+    Difference {
+        reason: "CookieOfRoot",
+        subject: "affinity for a regular expression",
+        message: "Without session-cookie-path, the cookie has the path /. ingress-nginx gives it the regular expression \
+                  as its path, so browsers do not return it.",
+        request: conditions::cookie_of_root,
+    },
+    Difference {
+        reason: "SchemeOfBalancer",
+        subject: "affinity, app-root or auth-url behind a load balancer",
+        message: "If a trusted proxy reports HTTPS, the session cookie is Secure, and the URLs in the redirect of \
+                  app-root and in X-Original-URL start with https. ingress-nginx takes the scheme of its own connection.",
+        request: conditions::scheme_of_balancer,
+    },
+    Difference {
+        reason: "HttpsBeforeAppRoot",
+        subject: "app-root on a host with TLS",
+        message: "Plain HTTP is redirected to HTTPS first, and then to app-root. ingress-nginx has the opposite order.",
+        request: conditions::https_before_app_root,
+    },
+    Difference {
+        reason: "ServiceUpstreamOfOwnPaths",
+        subject: "service-upstream of another Ingress",
+        message: "service-upstream applies to the paths of its own Ingress. ingress-nginx applies that of the oldest \
+                  Ingress to all that use the Service port: copy it.",
+        request: conditions::service_upstream_of_own_paths,
+    },
+    Difference {
+        reason: "CanaryOfOtherPathType",
+        subject: "a canary with another pathType",
+        message: "The canary gets requests, because its path matches the same ones. ingress-nginx ignores it unless \
+                  pathType is that of the main Ingress.",
+        request: conditions::canary_of_other_path_type,
+    },
+    Difference {
+        reason: "AliasOfOneLabel",
+        subject: "a wildcard in server-alias",
+        message: "The wildcard stands for one label. In ingress-nginx it also stands for several: add those names.",
+        request: conditions::alias_of_one_label,
+    },
+    Difference {
+        reason: "ServedWhereNginxFails",
+        subject: "an Ingress that fails in ingress-nginx",
+        message: "The paths are served. They are not in ingress-nginx, because of an invalid buffer size, custom-headers \
+                  without global-allowed-response-headers, or an address as externalName.",
+        request: conditions::served_where_nginx_fails,
     },
     Difference {
         reason: "StricterLoginCache",
@@ -123,7 +170,7 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
     Difference {
         reason: "CanaryBalancedLikeMain",
         subject: "load balancing of a canary",
-        message: "load-balance and upstream-hash-by of the main Ingress apply. ingress-nginx uses those of the \
+        message: "load-balance and upstream-hash-by of the main Ingress take precedence. ingress-nginx uses those of the \
                   canary.",
         request: conditions::canary_balanced_like_main,
     },
@@ -363,13 +410,15 @@ pub(super) const GENERAL: &[General] = &[
         message: "$uri keeps %25, %3F, control characters and invalid UTF-8 escaped, unless a location or an if \
                   matches it with a regular expression. more_set_input_headers trims its value, $cookie_NAME skips \
                   a cookie without a value, $http_NAME skips a field that Connection names, and rewrite does not \
-                  escape + and & in a capture. $sent_http_NAME is computed at each use, and auth-response-headers \
+                  escape + and & in a capture. $sent_http_NAME and the variables of map and geo are computed at each use, \
+                  and auth-response-headers \
                   tells _ from -. nginx does none of these.",
     },
     General {
         reason: "LogValues",
         request: "a line of log-format-upstream",
-        message: "Lengths are those of bodies, $uri and $args precede rewrites, $http_NAME is the first line of its \
+        message: "Heads count as HTTP/1.1 would send them, $upstream_response_time ends with the head, $uri and $args \
+                  precede rewrites, $http_NAME is the first line of its \
                   field, and $upstream_http_NAME precedes proxy_redirect. A response with X-Accel-Redirect has a line \
                   of its own. nginx does none of these.",
     },
@@ -407,7 +456,7 @@ pub(super) const GENERAL: &[General] = &[
     General {
         reason: "FewerRetries",
         request: "a backend that does not respond",
-        message: "After a read timeout, or after 64 KiB of body, no other endpoint gets the request. ingress-nginx \
+        message: "After a read timeout, or after 64 KiB of a body that is not buffered, no other endpoint gets the request. ingress-nginx \
                   sends it again. After a retry, the $upstream_ variables have only the last attempt.",
     },
     General {
@@ -417,9 +466,36 @@ pub(super) const GENERAL: &[General] = &[
     },
     General {
         reason: "OtherClientKeys",
-        request: "a path with limits or upstream-hash-by",
-        message: "IPv6 clients share a limit per /64, and denied clients do not count. A hashed value can lead to \
-                  another endpoint than in ingress-nginx.",
+        request: "a path with limits",
+        message: "IPv6 clients share a limit per /64, and denied clients do not count for the annotations.",
+    },
+    General {
+        reason: "UntrustedPeer",
+        request: "X-Forwarded-* or a PROXY protocol header from outside proxy-real-ip-cidr",
+        message: "X-Forwarded-Proto from a private address only suppresses the redirect to HTTPS. From a public one it is \
+                  ignored, like the rest: add the load balancer to proxy-real-ip-cidr, or that redirect loops. \
+                  X-Forwarded-Host is also ignored if it names another host with access rules. ingress-nginx takes \
+                  scheme, port and host from any peer.",
+    },
+    General {
+        reason: "ForwardedValues",
+        request: "a request that describes its client",
+        message: "The backend gets one scheme, http or https, and the port in the URL of the client. It gets no Forwarded, \
+                  ssl-client-* or X-Forwarded-Client-Cert of the client, no X-Forwarded-For-Proxy-Protocol, and a new \
+                  X-Request-ID in place of one with unusual characters. X-Original-Forwarded-For is always \
+                  X-Forwarded-For. ingress-nginx forwards what it gets, with its own port.",
+    },
+    General {
+        reason: "ServedDuringChanges",
+        request: "a Service without a ready endpoint, or one that changes its type",
+        message: "Terminating endpoints and a canary still serve, the new type applies, and a name that does not resolve \
+                  gets 502. ingress-nginx responds with 503, or keeps the old address.",
+    },
+    General {
+        reason: "OwnResponseFields",
+        request: "TRACE, or a development host over HTTPS",
+        message: "The 405 has Allow. Names such as localhost and *.test get no HSTS, and the redirect of \
+                  from-to-www-redirect does. ingress-nginx does the opposite.",
     },
     General {
         reason: "LowerCaseNames",

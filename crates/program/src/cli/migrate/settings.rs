@@ -1,7 +1,6 @@
 //! Settings with a different effect, and the Ingresses that they affect.
 
 use portcullis_base::diagnostics::{Diagnostic, Severity};
-use portcullis_base::names::HostPattern;
 use portcullis_settings::load::{Notice, report};
 use portcullis_settings::schema::field;
 use portcullis_store::objects::Kind;
@@ -11,27 +10,12 @@ use super::controller::Controller;
 use super::served::Served;
 use crate::cli::examine::Examined;
 
-/// Keys that the gateway accepts without a warning although they had a visible effect, each with the values that
-/// describe the gateway too.
-const DROPPED: [(&str, &[&str]); 11] = [
-    ("access-log-path", &["/dev/stdout", "/var/log/nginx/access.log"]),
-    ("annotation-value-word-blocklist", &[]),
-    ("default-type", &[]),
-    ("disable-ipv6", &["false"]),
-    ("error-log-path", &["/dev/stderr", "/var/log/nginx/error.log"]),
-    ("http-access-log-path", &["/dev/stdout"]),
-    ("ignore-invalid-headers", &["true"]),
-    ("log-format-stream", &[]),
-    ("ssl-early-data", &["false"]),
-    ("ssl-prefer-server-ciphers", &["true", "on"]),
-    ("stream-access-log-path", &["/dev/stdout"]),
-];
-
 /// Starts of keys that affect no response of a route, or whose effect the routes show themselves.
-const BESIDE_ROUTES: &str = "access-log allow-cross-namespace annotation- bind-address disable-ipv6 enable-modsecurity \
+const BESIDE_ROUTES: &str = "access-log allow-cross-namespace bind-address disable-ipv6 disable-stream enable-access-log enable-auth-access-log \
+                             enable-modsecurity \
                              enable-opentelemetry enable-owasp enable-syslog error-log global-rate-limit- \
                              http-access-log log- main-snippet max-worker modsecurity- opentelemetry-operation \
-                             ssl- stream- use-geoip use-http3 worker-";
+                             nginx-status proxy-stream ssl- stream- use-geoip use-http3 worker-";
 
 /// Parts of directives that change requests or responses from the `http` block.
 const ACTIVE_DIRECTIVES: [&str; 8] =
@@ -39,16 +23,13 @@ const ACTIVE_DIRECTIVES: [&str; 8] =
 
 pub(super) fn is_difference(notice: &Notice, controller: &Controller) -> bool {
     let value = controller.config.get(&notice.key).map_or("", |it| it.trim());
-    let is_dropped = |(key, same): &(&str, &[&str])| *key == notice.key && !same.contains(&value);
     match notice.reason {
         // ingress-nginx ignores unknown keys too.
         report::UNKNOWN => false,
         // These are as doubtful in ingress-nginx.
         report::DOUBTFUL => !["proxy-real-ip-cidr", "watch-namespace-selector"].contains(&&*notice.key),
         // A setting has such a notice if a part of its value is ignored, such as TLSv1.
-        report::WITHOUT_EFFECT => {
-            !value.is_empty() && (field(&notice.key).is_some() || DROPPED.iter().any(is_dropped))
-        }
+        report::WITHOUT_EFFECT => !value.is_empty() && field(&notice.key).is_some(),
         _ => notice.severity > Severity::Info,
     }
 }
@@ -81,7 +62,6 @@ pub(super) fn affects(setting: &Diagnostic, controller: &Controller, route: &Ser
     let (key, value) = (setting.field.as_str(), controller.config.get(&setting.field));
     match key {
         _ if setting.severity == Severity::Error || setting.reason == "ConfigMapNotFound" => false,
-        "--disable-catch-all" => route.host.pattern == HostPattern::Any,
         "add-headers" | "proxy-set-headers" => true,
         "limit-conn-zone-variable" => route.route.policy.limits.is_some(),
         "http-snippet" => value.is_some_and(|text| ACTIVE_DIRECTIVES.iter().any(|it| text.contains(it))),

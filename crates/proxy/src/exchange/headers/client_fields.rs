@@ -16,6 +16,8 @@ pub struct ClientFields {
     lines: Vec<u8>,
     /// The request comes from a trusted proxy.
     pub(super) is_proxied: bool,
+    /// Replaces the scheme of the client in the choice between HTTP and HTTPS to a backend.
+    connection_has_tls: Option<bool>,
 }
 
 impl ClientFields {
@@ -38,7 +40,21 @@ impl ClientFields {
         for (name, value) in &fields {
             write_field(&mut lines, name.as_str(), value.as_bytes());
         }
-        Self { fields, lines, is_proxied: false }
+        Self { fields, lines, ..Self::default() }
+    }
+
+    fn with_fields(&self, fields: Vec<(HeaderName, HeaderValue)>) -> Self {
+        Self { is_proxied: self.is_proxied, connection_has_tls: self.connection_has_tls, ..Self::of(fields) }
+    }
+
+    /// Returns a copy for which `AUTO_HTTP` follows the connection.
+    pub fn on_connection(&self, has_tls: bool) -> Self {
+        Self { connection_has_tls: Some(has_tls), ..self.and(&[]) }
+    }
+
+    /// Whether a backend with `AUTO_HTTP` is reached with TLS.
+    pub fn selects_tls(&self) -> bool {
+        self.connection_has_tls.unwrap_or_else(|| self.is_https())
     }
 
     /// Returns a copy with a different value for a field, or without the field. `None` if `name` is not one of the
@@ -50,7 +66,7 @@ impl ClientFields {
             Some(value) => fields.get_mut(position)?.1 = value.clone(),
             None => _ = fields.remove(position),
         }
-        Some(Self { is_proxied: self.is_proxied, ..Self::of(fields) })
+        Some(self.with_fields(fields))
     }
 
     /// Returns a copy with one more value in the list of a field. `None` if `name` is not one of the fields.
@@ -62,7 +78,7 @@ impl ClientFields {
 
     /// Returns a copy with further fields.
     pub fn and(&self, more: &[(HeaderName, HeaderValue)]) -> Self {
-        Self { is_proxied: self.is_proxied, ..Self::of([&self.fields, more].concat()) }
+        self.with_fields([&self.fields, more].concat())
     }
 
     /// The client address as the backend gets it.

@@ -112,7 +112,7 @@ async fn start(request: &ClientRequest<'_>, login: &OidcLogin, cookies: Option<&
         let parameters = [
             ("response_type", "code"),
             ("client_id", &*client.credentials.client_id),
-            ("redirect_uri", &(request.origin_url() + CALLBACK_PATH)),
+            ("redirect_uri", &(request.callback_origin() + CALLBACK_PATH)),
             ("scope", &client.scopes),
             ("state", &flow.state(client, request.host().unwrap_or_default())?),
             ("nonce", &flow.nonce()),

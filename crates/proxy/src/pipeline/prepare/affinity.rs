@@ -1,5 +1,7 @@
 //! Session affinity of a request: selects its endpoint and sets the session cookie.
 
+pub mod nginx;
+
 use std::cell::Cell;
 use std::fmt::{Display, Write};
 use std::time::{Duration, SystemTime};
@@ -12,6 +14,7 @@ use portcullis_snapshot::affinity::{Affinity, AffinityMode, SameSite, SessionCoo
 use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::split::WeightedShare;
 
+use self::nginx::NginxSession;
 use crate::pipeline::cookies;
 use crate::upstream::choice::Preference;
 
@@ -33,6 +36,8 @@ pub struct Session {
     chosen: Cell<u64>,
     secure: bool,
     same_site: Option<SameSite>,
+    /// If set, it selects the endpoint and the value of the cookie.
+    nginx: Option<NginxSession>,
 }
 
 impl Session {
@@ -54,12 +59,23 @@ impl Session {
             same_site: cookie
                 .same_site
                 .filter(|same_site| *same_site != SameSite::None || !is_incompatible()),
+            nginx: None,
         }
+    }
+
+    /// Like [`Self::new`], with the cookie of ingress-nginx. A client that has a [`Token`] keeps it.
+    pub fn of_nginx(headers: &Fields, affinity: &Affinity, https: bool, split: bool) -> Self {
+        let session = Self::new(headers, affinity, https, split);
+        let nginx = session.client_token.is_none().then(|| NginxSession::new(headers, affinity));
+        Self { nginx, secure: session.secure || https, ..session }
     }
 
     /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only if there are no
     /// others.
     pub fn choose(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) -> Option<usize> {
+        if let Some(nginx) = &self.nginx {
+            return nginx.choose(cluster, tried);
+        }
         let failed = (0..cluster.endpoints.len()).any(&tried);
         if failed && self.may_move(cluster) {
             self.redraw_key(cluster, &tried);
@@ -95,6 +111,9 @@ impl Session {
 
     /// Whether the client's cookie determines an endpoint of `cluster`.
     fn is_pinned(&self, cluster: &Cluster) -> bool {
+        if let Some(nginx) = &self.nginx {
+            return nginx.home(cluster).is_some();
+        }
         self.client_token.is_some_and(|client_token| match self.mode {
             AffinityMode::Balanced => true,
             AffinityMode::Persistent => cluster.position_of(client_token.key).is_some(),
@@ -104,6 +123,9 @@ impl Session {
     /// Returns the cookie or header to set after a response of the last endpoint, or `None` if the client's token is
     /// up to date.
     pub fn field_value(&self, cluster: &Cluster, affinity: &Affinity, path: &str) -> Option<HeaderValue> {
+        if let Some(nginx) = &self.nginx {
+            return self.write(nginx.cookie_value(cluster)?, &affinity.cookie, path, SystemTime::now());
+        }
         let key = match self.mode {
             AffinityMode::Balanced => self.key.get(),
             AffinityMode::Persistent if self.may_move(cluster) => self.chosen.get(),

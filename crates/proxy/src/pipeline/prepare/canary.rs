@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use http::HeaderName;
 use portcullis_base::fields::Fields;
 use portcullis_snapshot::canary::{CanaryRules, HeaderRule, HeaderValues};
 use portcullis_snapshot::clusters::{Cluster, ClusterMap};
 use portcullis_snapshot::hosts::{Canary, Route, RouteAction};
 
+use super::affinity::nginx;
 use crate::pipeline::cookies;
 
 /// The canary gets no requests while it has no usable endpoint.
@@ -20,11 +22,14 @@ pub fn choose<'a>(
     let Some(new) = new else { return main };
     let affinity = main.policy.affinity.as_ref().filter(|_| canary.rules.sticky);
     let tag = affinity.and_then(|affinity| cookies::session(headers, affinity)).map(|token| token.tag);
-    let stays_at = |cluster: &Cluster| tag == Some(cluster.tag());
+    let is_nginx = main.policy.is_nginx;
+    let key = affinity.filter(|_| is_nginx).and_then(|affinity| nginx::backend_key(headers, affinity));
+    let stays_at =
+        |cluster: &Cluster| tag == Some(cluster.tag()) || key.is_some_and(|key| key == cluster.backend_key());
     if cluster_of(main, clusters).is_some_and(|old| stays_at(old)) {
         return main;
     }
-    if stays_at(new) || takes(&canary.rules, headers) { &canary.route } else { main }
+    if stays_at(new) || takes(&canary.rules, headers, is_nginx) { &canary.route } else { main }
 }
 
 fn cluster_of<'a>(route: &Route, clusters: &'a ClusterMap) -> Option<&'a Arc<Cluster>> {
@@ -34,15 +39,21 @@ fn cluster_of<'a>(route: &Route, clusters: &'a ClusterMap) -> Option<&'a Arc<Clu
     }
 }
 
-/// Whether the rules send a request to the canary.
-fn takes(rules: &CanaryRules, headers: &Fields) -> bool {
-    let by_header = || rules.header.as_ref().and_then(|rule| by_header(rule, headers));
-    let by_cookie = || word(cookies::all(headers, rules.cookie.as_ref()?).next()?);
+/// Whether the rules send a request to the canary. For nginx, a cookie has its name in any case, and `_` in the name of a
+/// field stands for `-`.
+fn takes(rules: &CanaryRules, headers: &Fields, is_nginx: bool) -> bool {
+    let by_header = || rules.header.as_ref().and_then(|rule| by_header(rule, headers, is_nginx));
+    let by_cookie = || {
+        let name = rules.cookie.as_ref()?;
+        word(if is_nginx { cookies::in_any_case(headers, name) } else { cookies::all(headers, name).next() }?)
+    };
     by_header().or_else(by_cookie).unwrap_or_else(|| fastrand::u32(0..rules.total.max(1)) < rules.weight)
 }
 
-fn by_header(rule: &HeaderRule, headers: &Fields) -> Option<bool> {
-    let value = headers.get(&rule.name)?.as_bytes();
+fn by_header(rule: &HeaderRule, headers: &Fields, is_nginx: bool) -> Option<bool> {
+    let name = Some(rule.name.as_str()).filter(|name| is_nginx && name.contains('_'));
+    let with_dashes = || headers.get(HeaderName::try_from(name?.replace('_', "-")).ok()?);
+    let value = headers.get(&rule.name).or_else(with_dashes)?.as_bytes();
     match &rule.values {
         HeaderValues::Words => word(value),
         HeaderValues::Exactly(wanted) => (value == wanted.as_bytes()).then_some(true),
@@ -65,6 +76,10 @@ mod tests {
     use portcullis_base::regex::{BoundedRegex, Bounds};
 
     use super::*;
+
+    fn takes_own(rules: &CanaryRules, headers: &Fields) -> bool {
+        takes(rules, headers, false)
+    }
     use crate::testing::fields::name;
 
     fn rules(values: Option<HeaderValues>, cookie: Option<&str>, weight: u32) -> CanaryRules {
@@ -104,14 +119,14 @@ mod tests {
             (None, "", "", 1000, true),
         ] {
             let rules = rules(values, Some("c"), weight);
-            assert_eq!(takes(&rules, &headers(header, cookie)), expected, "{rules:?} {header} {cookie}");
+            assert_eq!(takes_own(&rules, &headers(header, cookie)), expected, "{rules:?} {header} {cookie}");
         }
     }
 
     #[test]
     fn weight_is_relative_to_total() {
         let rules = CanaryRules { total: 1000, ..rules(None, None, 300) };
-        let taken = (0..10_000).filter(|_| takes(&rules, &Fields::new())).count();
+        let taken = (0..10_000).filter(|_| takes_own(&rules, &Fields::new())).count();
         assert!((2700..3300).contains(&taken), "{taken}");
     }
 }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use http::header::SET_COOKIE;
 use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::Fields;
+use portcullis_settings::choices::LoadBalance;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, hash};
+use portcullis_snapshot::clusters::{Cluster, hash, ring};
 use portcullis_snapshot::fixed_response::FixedResponse;
 use portcullis_snapshot::hosts::{Route, RouteAction};
 use portcullis_telemetry::reasons::Reason;
@@ -35,19 +36,31 @@ pub struct Destination {
 }
 
 /// Maps requests with the same hash to the same endpoints.
-pub struct RequestHash {
-    key: u64,
-    subset: usize,
+pub enum RequestHash {
+    Ranked {
+        key: u64,
+        subset: usize,
+    },
+    /// As in ingress-nginx.
+    OnRing(u32),
 }
 
 impl Preference for RequestHash {
     fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize> {
-        let subset = self.subset.min(cluster.endpoints.len());
-        let drawn = if subset > 1 { cluster.ranked_for(self.key, fastrand::usize(..subset)) } else { None };
-        drawn
-            .filter(|at| !tried(*at))
-            .or_else(|| cluster.first_for(self.key, |at| !tried(at)))
-            .or_else(|| cluster.first_for(self.key, |_| true))
+        match *self {
+            Self::OnRing(point) => {
+                cluster.next_on_ring(point, |at| !tried(at)).or_else(|| cluster.next_on_ring(point, |_| true))
+            }
+            Self::Ranked { key, subset } => {
+                let subset = subset.min(cluster.endpoints.len());
+                let drawn =
+                    if subset > 1 { cluster.ranked_for(key, fastrand::usize(..subset)) } else { None };
+                drawn
+                    .filter(|at| !tried(*at))
+                    .or_else(|| cluster.first_for(key, |at| !tried(at)))
+                    .or_else(|| cluster.first_for(key, |_| true))
+            }
+        }
     }
 }
 
@@ -65,6 +78,27 @@ impl Destination {
     #[inline]
     pub fn is_fallback(&self) -> bool {
         self.route.fallback.as_ref().is_some_and(|fallback| *fallback == self.cluster.key)
+    }
+
+    /// `is_split` if the route has a canary that sessions stick to.
+    #[inline(never)]
+    fn prefer(&mut self, request: &ClientRequest<'_>, scripted: Option<&Scripted>, is_split: bool) {
+        let (policy, visitor) = (&self.route.policy, request.visitor());
+        let shared = self.cluster.balancing.shared.as_deref().filter(|_| policy.is_nginx);
+        let affinity = policy.affinity.as_ref().or_else(|| shared?.affinity.as_ref());
+        let new_session = if policy.is_nginx { Session::of_nginx } else { Session::new };
+        self.session =
+            affinity.map(|it| Box::new(new_session(request.headers(), it, visitor.is_https(), is_split)));
+        self.hash = policy.hash_by.as_ref().or_else(|| shared?.hash_by.as_ref()).map(|hashing| {
+            let values = scripted::values(scripted, request, Some(&self.route));
+            Box::new(match hashing.subset {
+                1 if policy.is_nginx => RequestHash::OnRing(ring::point(&hashing.key.fill_for_hash(&values))),
+                subset => RequestHash::Ranked { key: hash(&[&hashing.key.fill(&values)]), subset },
+            })
+        });
+        let is_default = policy.balance == visitor.settings.settings.load_balance;
+        self.by_load =
+            ByLoad::new(shared.and_then(|it| it.balance).filter(|_| is_default).unwrap_or(policy.balance));
     }
 
     /// `None` selects endpoints by round robin.
@@ -105,15 +139,16 @@ pub fn choose(
             Ok::<_, Box<Refusal>>((route, cluster))
         })?,
     };
-    let affinity = route.policy.affinity.as_ref();
-    let session =
-        affinity.map(|affinity| Box::new(Session::new(headers, affinity, visitor.is_https(), is_split)));
-    let hash = route.policy.hash_by.as_ref().map(|hashing| {
-        let key = hash(&[&hashing.key.fill(&scripted::values(scripted, request, Some(&route)))]);
-        Box::new(RequestHash { key, subset: hashing.subset })
-    });
-    let by_load = ByLoad::new(route.policy.balance);
-    Ok(Destination { route, cluster, session, hash, by_load })
+    let mut destination = Destination { route, cluster, session: None, hash: None, by_load: None };
+    let policy = &destination.route.policy;
+    if policy.affinity.is_some()
+        || policy.hash_by.is_some()
+        || policy.balance != LoadBalance::RoundRobin
+        || destination.cluster.balancing.shared.is_some()
+    {
+        destination.prefer(request, scripted, is_split);
+    }
+    Ok(destination)
 }
 
 /// A 2xx status must not pass for the decision of an authentication service.
@@ -130,7 +165,11 @@ fn fixed_response(request: &ClientRequest<'_>, fixed: &FixedResponse) -> Box<Ref
 fn share(main: Arc<Route>, headers: &Fields, snapshot: &Snapshot, record: &mut Record) -> Arc<Route> {
     match (&main.canary, &main.action) {
         (Some(canary), _) => {
-            record.route.insert(canary::choose(&main, canary, headers, &snapshot.clusters).clone()).clone()
+            let chosen = canary::choose(&main, canary, headers, &snapshot.clusters);
+            if main.policy.is_nginx && !Arc::ptr_eq(chosen, &main) {
+                record.set_main_route(&main);
+            }
+            record.route.insert(chosen.clone()).clone()
         }
         (None, RouteAction::Split(split)) => {
             weighted::choose(&main, split, headers, &snapshot.clusters).clone()

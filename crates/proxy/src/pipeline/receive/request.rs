@@ -105,6 +105,7 @@ impl<'a> ClientRequest<'a> {
             has_underscores: self.visitor.settings.settings.enable_underscores_in_headers,
             assigned: None,
             of_owner: None,
+            definitions: self.visitor.settings.settings.http_snippet.definitions().map(|it| it as _),
             connection: Some(self),
             route: None,
             response: None,
@@ -145,6 +146,19 @@ impl<'a> ClientRequest<'a> {
     /// The start of the URL of the client, up to the path.
     pub fn origin_url(&self) -> String {
         let (host, port) = self.origin();
+        self.url_of(host.as_deref(), port)
+    }
+
+    /// Like [`Self::origin_url`], for the callback of a login. With the controller class of ingress-nginx, a proxy does
+    /// not choose its host.
+    pub fn callback_origin(&self) -> String {
+        if self.visitor.settings.settings.is_nginx() {
+            return self.url_of(self.host(), self.visitor.authority.and_then(port));
+        }
+        self.origin_url()
+    }
+
+    fn url_of(&self, host: Option<&str>, port: Option<u16>) -> String {
         let scheme = if self.visitor.is_https() { "https" } else { "http" };
         let port = port.map(|port| format!(":{port}")).unwrap_or_default();
         format!("{scheme}://{}{port}", host.unwrap_or_default())

@@ -2,14 +2,17 @@
 
 use std::cell::OnceCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use http::header::{HOST, UPGRADE};
 use http::{HeaderValue, Version};
-use portcullis_base::fields::{Fields, Value};
+use portcullis_base::fields::{AsValue, Fields, Value};
+use portcullis_base::names::canonical_host;
 use portcullis_snapshot::Snapshot;
 
 use super::client_address::ClientAddress;
 use super::client_cert_header;
+use super::target::authority_text;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::forwarded::{ForwardedInfo, is_trusted};
 use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID, request_id, strip_request};
@@ -51,6 +54,27 @@ impl<'a> Visitor<'a> {
     /// The host in the URL of the client, if a trusted proxy sent it.
     pub fn forwarded_host(&self) -> Option<&HeaderValue> {
         self.forwarded.as_ref()?.host.as_ref()
+    }
+
+    /// With the controller class of ingress-nginx, the backend gets the forwarded host as `Host`. It is dropped if it is
+    /// no host name, or if it has guards that a request for `host` does not pass: CDNs forward what a client writes.
+    #[inline(never)]
+    pub fn check_forwarded_host(&mut self, host: Option<&str>) {
+        let connection = self.connection;
+        if !self.settings.settings.is_nginx() || connection.subrequest.is_some() {
+            return;
+        }
+        let is_unsafe = |forwarded: &mut HeaderValue| {
+            let Ok(name) = canonical_host(authority_text(forwarded.as_value())) else { return true };
+            connection.pipeline.worker.with_snapshot(|snapshot| {
+                let is_own =
+                    |other| snapshot.hosts_for(connection.site, host).any(|own| Arc::ptr_eq(own, other));
+                snapshot
+                    .hosts_for(connection.site, Some(&name))
+                    .any(|it| it.guard_index.has_guards && !is_own(it))
+            })
+        };
+        self.forwarded.iter_mut().for_each(|forwarded| drop(forwarded.host.take_if(is_unsafe)));
     }
 
     /// Turns the header of the client into that for another server: removes hop-by-hop fields and the claims of the

@@ -105,6 +105,14 @@ fn report_untrusted(view: &RouteView<'_>) {
     }
 }
 
+/// Whether a peer in a private network reports HTTPS, although `proxy-real-ip-cidr` may list only a CDN. Nothing else
+/// relies on its word.
+fn is_behind_balancer(view: &RouteView<'_>) -> bool {
+    view.settings().use_forwarded_headers
+        && is_private(view.connection().peer.ip())
+        && forwarded_https(view.request.headers()) == Some(true)
+}
+
 fn https_location(view: &RouteView<'_>, rules: &Host, route: &Route) -> Option<HeaderValue> {
     let wanted = match (route.policy.redirect, rules.client_auth.as_deref()) {
         (_, Some(ClientAuth::Refused)) => false,
@@ -114,7 +122,7 @@ fn https_location(view: &RouteView<'_>, rules: &Host, route: &Route) -> Option<H
         (HttpsRedirect::IfTls, _) => rules.has_tls,
         (HttpsRedirect::Always, _) => true,
     };
-    if view.request.visitor().is_https() || !wanted {
+    if view.request.visitor().is_https() || !wanted || route.policy.is_nginx && is_behind_balancer(view) {
         return None;
     }
     let (host, requested_port) = view.request.origin();

@@ -1,5 +1,6 @@
 //! The equivalent of nginx's rewrite phase, for the snippets of the host and the route.
 
+pub mod error_rules;
 mod forwarding;
 mod locations;
 mod statements;

@@ -27,6 +27,18 @@ impl Declarations {
         self.constants.get(self.position(name)?)?.as_deref()
     }
 
+    /// Returns whether one of the `variables`, which start with `$`, was declared.
+    pub fn remove(&mut self, variables: &[String]) -> bool {
+        let before = self.names.len();
+        for variable in variables {
+            if let Some(at) = self.position(variable.trim_start_matches('$')) {
+                self.names.remove(at);
+                self.constants.remove(at);
+            }
+        }
+        self.names.len() < before
+    }
+
     fn position(&self, name: &str) -> Option<usize> {
         self.names.iter().position(|known| known.eq_ignore_ascii_case(name))
     }
@@ -70,7 +82,7 @@ impl Declarations {
 }
 
 /// The names of the groups 1 to 9, with their numbers.
-pub(super) fn named_groups(pattern: &str) -> Vec<(String, u32)> {
+pub(in crate::snippets) fn named_groups(pattern: &str) -> Vec<(String, u32)> {
     struct Names(Vec<(String, u32)>);
     impl ast::Visitor for Names {
         type Output = Vec<(String, u32)>;

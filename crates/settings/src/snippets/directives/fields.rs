@@ -18,8 +18,7 @@ impl Reader<'_> {
         match (name, arguments) {
             ("more_set_headers", fields) if is_plain(fields) => {
                 for field in fields {
-                    let (name, value) = field.split_once(':').unwrap_or((field, ""));
-                    let (name, value) = (name.trim().parse().ok()?, value.trim());
+                    let (name, value) = name_and_value(field)?;
                     rules.push(if value.is_empty() {
                         ResponseRule::Remove(name)
                     } else {
@@ -117,10 +116,23 @@ impl Reader<'_> {
                     self.snippet.grpc_fields.push((name, value));
                 }
             }
+            ("auth_request_set", [variable, value]) => {
+                let name = variable.strip_prefix('$').filter(|name| !is_reserved(name))?;
+                let value = self.text(value)?;
+                self.snippet.headers.login_variables.push((name.into(), value));
+            }
+            _ => return self.input_field(name, arguments),
+        }
+        Some(())
+    }
+
+    /// The directives for requests that are also allowed inside an `if` of a location.
+    pub(super) fn input_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+        match (name, arguments) {
             ("more_set_input_headers", fields) if is_plain(fields) => {
                 for field in fields {
-                    let (name, value) = field.split_once(':').unwrap_or((field, ""));
-                    let rule = InputRule::Set(name.trim().parse().ok()?, self.text(value.trim())?);
+                    let (name, value) = name_and_value(field)?;
+                    let rule = InputRule::Set(name, self.text(value)?);
                     self.snippet.headers.input.push(rule);
                 }
             }
@@ -128,11 +140,6 @@ impl Reader<'_> {
                 for name in names {
                     self.snippet.headers.input.push(removal(name.trim_end_matches(':'))?);
                 }
-            }
-            ("auth_request_set", [variable, value]) => {
-                let name = variable.strip_prefix('$').filter(|name| !is_reserved(name))?;
-                let value = self.text(value)?;
-                self.snippet.headers.login_variables.push((name.into(), value));
             }
             _ => return None,
         }
@@ -168,12 +175,20 @@ impl Reader<'_> {
                 headers.request.extend(name.map(|name| (name, RequestText::literal(""))));
             }
             "more_set_input_headers" | "more_clear_input_headers" => {
-                let names = arguments.iter().filter_map(|field| field.split(':').next());
+                let names = arguments.iter().filter_map(|field| field.trim().split([':', ' ']).next());
                 headers.input.extend(names.filter_map(removal));
             }
             _ => {}
         }
     }
+}
+
+/// Splits an argument of headers-more, where the name ends at a colon or a space.
+fn name_and_value(field: &str) -> Option<(HeaderName, &str)> {
+    let field = field.trim();
+    let (name, rest) = field.split_at(field.find([':', ' ', '\t']).unwrap_or(field.len()));
+    let rest = rest.trim_start();
+    Some((name.parse().ok()?, rest.strip_prefix(':').unwrap_or(rest).trim_start()))
 }
 
 /// Whether it is one of the `X-Accel-*` fields that nginx knows.

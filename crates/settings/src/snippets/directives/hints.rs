@@ -10,7 +10,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ("allow", "it takes `all` or a network"),
     ("deny", "it takes `all` or a network"),
     ("add_header", "it takes a name, a value and optionally `always`"),
-    ("more_*", "use it without options, and for requests outside of `if`"),
+    ("more_*", "use it without options, and for requests not in an `if` of the server"),
     ("proxy_set_header", "it takes a name and a value, outside of `if`"),
     ("if", "use `=`, `!=`, `~` or `~*`, without look-around and references"),
     ("return", "use a status and a text, or a URL"),
@@ -24,11 +24,16 @@ const INSTEAD: &[(&str, &str)] = &[
     ("limit_except", "use it in configuration-snippet or in a `location`"),
     ("auth_basic*", "use the annotations `auth-type` and `auth-secret`"),
     ("auth_request*", "use the annotation `auth-url`"),
-    ("limit_req*", "use the annotation `limit-rps`"),
+    ("limit_req_zone", "define it in the setting http-snippet"),
+    ("limit_req_dry_run", "remove it together with `limit_req`"),
+    ("limit_req*", "use at most 8 in a block, outside of `if`, or the annotation `limit-rps`"),
     ("limit_conn*", "use the annotation `limit-connections`"),
     ("limit_rate*", "use the annotation `limit-rate`"),
     ("satisfy", "use the annotation `satisfy`"),
-    ("error_page", "use the annotation `custom-http-errors`"),
+    (
+        "error_page",
+        "name a URL, or a `location @NAME` of this snippet with only `set`, `if` and `return`; for a page of a Service, use the annotation `custom-http-errors`",
+    ),
     ("proxy_intercept_errors", "use the annotation `custom-http-errors`"),
     ("proxy_ssl_*", "use the annotations `proxy-ssl-*`"),
     ("ssl_client_certificate", "use the annotation `auth-tls-secret`"),
@@ -39,7 +44,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ("root", "files are served by a backend"),
     ("alias", "files are served by a backend"),
     ("try_files", "files are served by a backend"),
-    ("modsecurity*", "there is no web application firewall; use one in front of the gateway or behind it"),
+    ("modsecurity*", "run the firewall beside the gateway, see docs/companions.md#a-firewall"),
 ];
 
 /// For a variable that controls nginx, or whose value comes from the request.

@@ -87,6 +87,6 @@ pub(super) fn assign_groups(pattern: &str) -> Vec<Statement> {
     named_groups(pattern).into_iter().filter_map(assign).collect()
 }
 
-fn is_url(text: &str) -> bool {
+pub(super) fn is_url(text: &str) -> bool {
     ["http://", "https://", "$scheme://"].iter().any(|start| text.starts_with(start))
 }

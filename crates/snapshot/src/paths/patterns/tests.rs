@@ -74,8 +74,8 @@ fn capture_groups_return_parts_of_the_path() {
 fn unsupported_expressions_are_rejected() {
     let refused = |text: &str| PathPattern::new(text).expect_err(text).to_string();
     for (text, reason) in [
-        ("/(?!admin)", "look-around"),
-        ("/(?<=a)b", "flag"),
+        ("/(?<!admin)", "look-around"),
+        ("/(?<=a)b", "look-around"),
         (r"/(a)\1", "backreferences"),
         ("/(", "unclosed group"),
         ("/a)", "unopened group"),

@@ -19,7 +19,7 @@ spec:
           - path: /basket(/|$)
             pathType: ImplementationSpecific
             backend: {service: {name: shop, port: {number: 80}}}
-          - path: /(?!admin).*
+          - path: /(?<!admin).*
             pathType: ImplementationSpecific
             backend: {service: {name: shop, port: {number: 80}}}
 ---

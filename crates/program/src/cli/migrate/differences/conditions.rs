@@ -1,6 +1,7 @@
 //! The conditions under which a known difference affects an Ingress. Each returns a request that shows it.
 
 use std::collections::{BTreeSet, HashSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::{HeaderName, StatusCode};
@@ -12,8 +13,8 @@ use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_snapshot::hosts::{BackendProtocol, HttpsRedirect, RouteAction};
 use portcullis_snapshot::paths::PathMatch;
 use portcullis_store::Store;
-use portcullis_store::objects::Ingress;
-use portcullis_store::routes::RouteSet;
+use portcullis_store::objects::{Ingress, PathType, ServiceKind};
+use portcullis_store::routes::{HostRules, RouteSet};
 use regex_syntax::ast::Ast;
 use regex_syntax::ast::parse::Parser;
 
@@ -122,8 +123,93 @@ pub fn canary_balanced_like_main(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn session_starts_again(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.route.policy.affinity.is_some())
-        .map(|url| format!("{url} with a cookie of ingress-nginx"))
+    let own = &case.set.effects;
+    let hashes_path =
+        case.annotation("upstream-hash-by").is_some_and(|it| it.contains("$uri") || it.contains("${uri"));
+    let is_unlike =
+        own.hash_by.as_ref().is_some_and(|it| it.subset > 1) || hashes_path && own.rewriting.target.is_some();
+    let conflicts = |other: &Arc<RouteSet>| {
+        let cookies = own.affinity.as_ref().zip(other.effects.affinity.as_ref());
+        let hashes = own.hash_by.as_ref().zip(other.effects.hash_by.as_ref());
+        cookies.is_some_and(|(a, b)| (&a.cookie.name, a.mode) != (&b.cookie.name, b.mode))
+            || hashes.is_some_and(|(a, b)| a != b)
+    };
+    case.when(own.affinity.is_some() || own.hash_by.is_some())?;
+    case.find(|it| {
+        is_unlike
+            || it.route.backends().iter().any(|key| case.store.routes_to(&key.reached(false)).any(conflicts))
+    })
+}
+
+pub fn cookie_of_root(case: &Case<'_>) -> Option<String> {
+    case.set.effects.affinity.as_ref().filter(|affinity| affinity.cookie.path.is_none())?;
+    case.find(|it| it.kind == PathMatch::Pattern)
+}
+
+pub fn scheme_of_balancer(case: &Case<'_>) -> Option<String> {
+    let effects = &case.set.effects;
+    let has_cookie = effects.affinity.as_ref().is_some_and(|affinity| affinity.cookie.secure.is_none());
+    let has_url = case.set.host_effects.app_root.is_some() || effects.login.is_some();
+    let url = case.when(case.settings.use_forwarded_headers && (has_cookie || has_url))?;
+    Some(format!("{url} with X-Forwarded-Proto: https"))
+}
+
+pub fn https_before_app_root(case: &Case<'_>) -> Option<String> {
+    case.set.host_effects.app_root.as_ref()?;
+    case.find(|it| it.path() == "/" && is_redirected(it)).map(|url| url.replace("https://", "http://"))
+}
+
+fn is_redirected(served: &Served<'_>) -> bool {
+    let redirect = served.route.policy.redirect;
+    redirect == HttpsRedirect::Always || redirect == HttpsRedirect::IfTls && served.host.has_tls
+}
+
+pub fn service_upstream_of_own_paths(case: &Case<'_>) -> Option<String> {
+    case.store.has_service_upstream().then_some(())?;
+    case.find(|it| {
+        let RouteAction::Forward(key) = &it.route.action else { return false };
+        let filed = key.reached(false);
+        let users = case.store.routes_to(&filed).filter(|set| is_served(case.store, case.settings, set));
+        let oldest = users.min_by_key(|set| set.owner.age_order());
+        oldest.is_some_and(|set| {
+            set.effects.backend.by_service.unwrap_or(case.settings.service_upstream) != key.by_service
+        })
+    })
+}
+
+pub fn canary_of_other_path_type(case: &Case<'_>) -> Option<String> {
+    let differs = |canary: &HostRules| {
+        let mains = case.sets_of(&canary.host);
+        let rules = mains.iter().flat_map(|set| set.rules_of(&canary.host));
+        let types: HashSet<_> = rules.map(|rule| (&rule.path, rule.path_type)).collect();
+        canary.rules.iter().any(|rule| {
+            let has = |kind| types.contains(&(&rule.path, kind));
+            let others = [PathType::Prefix, PathType::ImplementationSpecific];
+            rule.path_type != PathType::Exact && !has(rule.path_type) && others.into_iter().any(has)
+        })
+    };
+    case.when(case.set.is_canary() && case.set.hosts.iter().any(differs))
+}
+
+pub fn alias_of_one_label(case: &Case<'_>) -> Option<String> {
+    let alias = case.set.host_effects.aliases.iter().find(|it| matches!(it, HostPattern::Wildcard(_)))?;
+    Some(format!("http://{}/", alias.to_string().replace('*', "a.b")))
+}
+
+pub fn served_where_nginx_fails(case: &Case<'_>) -> Option<String> {
+    let is_size = |text: &str| {
+        let number = text.strip_suffix(['b', 'k', 'm', 'g', 'B', 'K', 'M', 'G']).unwrap_or(text);
+        number.is_empty() || number.parse::<u64>().is_ok()
+    };
+    let sizes = ["client-body-buffer-size", "proxy-buffer-size", "proxy-busy-buffers-size"];
+    let has_invalid_size =
+        sizes.into_iter().filter_map(|name| case.annotation(name)).any(|it| !is_size(it.trim()));
+    let has_unlisted_fields = case.set.effects.policy.response_fields.is_some()
+        && case.settings.global_allowed_response_headers.is_empty();
+    let mut services = case.set.backends().filter_map(|backend| case.store.service(&backend.service));
+    let has_address = services
+        .any(|it| matches!(&it.kind, ServiceKind::ExternalName(name) if name.parse::<IpAddr>().is_ok()));
+    case.when(has_invalid_size || has_unlisted_fields || has_address)
 }
 
 pub fn stricter_login_cache(case: &Case<'_>) -> Option<String> {
@@ -196,12 +282,10 @@ pub fn passthrough_backend_tls(case: &Case<'_>) -> Option<String> {
     let stated = case.annotation("backend-protocol").unwrap_or_default().trim().to_ascii_uppercase();
     let is_affected = |it: &Served<'_>| {
         let (policy, host) = (&it.route.policy, it.host);
-        let is_redirected = policy.redirect == HttpsRedirect::Always
-            || policy.redirect == HttpsRedirect::IfTls && host.has_tls;
         matches!(policy.protocol, BackendProtocol::Https | BackendProtocol::Grpcs)
             && !matches!(&*stated, "HTTPS" | "GRPCS")
             && !policy.backend_mtls
-            && (host.passthrough.is_none() || !is_redirected)
+            && (host.passthrough.is_none() || !is_redirected(it))
     };
     case.find(is_affected)
 }

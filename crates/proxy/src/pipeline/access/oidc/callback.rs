@@ -64,7 +64,7 @@ impl Callback {
         routes: &[Arc<Route>],
         context: &mut RequestContext<'_>,
     ) -> Result<(Self, Arc<OidcLogin>), Box<Refusal>> {
-        let (host, origin) = (request.host().unwrap_or_default(), request.origin_url());
+        let (host, origin) = (request.host().unwrap_or_default(), request.callback_origin());
         let state = form::parameter(query, "state").unwrap_or_default();
         let id = state.split('.').next().unwrap_or_default();
         let sharing = routes.iter().filter_map(|route| Some((route, route.policy.authentication.oidc()?)));

@@ -19,6 +19,10 @@ pub fn run_route(
     snippet: &Snippet,
     scripted: &mut Scripted,
 ) -> Result<Step, Box<Refusal>> {
+    let pattern = route.rewrite.as_ref().and_then(|rewrite| rewrite.pattern.as_ref()?.regex());
+    if let Some(pattern) = pattern.filter(|_| snippet.reads_groups) {
+        scripted.assigned.groups = pattern.groups(scripted.path(request)).unwrap_or_default();
+    }
     let Some(location) = nested(request, snippet, scripted)? else {
         check_method(request, snippet)?;
         return statements::run(request, Some(route), snippet, &snippet.statements, scripted);

@@ -1,0 +1,82 @@
+//! `limit_req` of snippets: a request above the rate of a zone waits for its turn, or is refused.
+
+use std::time::Duration;
+
+use portcullis_net::subscriber::network_of;
+use portcullis_settings::snippets::rate_rules::RateRules;
+use portcullis_settings::snippets::request_text::RequestValues;
+use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::limits::Rate;
+use portcullis_telemetry::reasons::Reason;
+
+use crate::exchange::limiter::ExceededLimit;
+use crate::pipeline::accel::Redirected;
+use crate::pipeline::context::RequestContext;
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::scripted::{self, Scripted};
+
+/// Subrequests and the targets of `X-Accel-Redirect` do not count.
+#[inline]
+pub fn apply_to(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> bool {
+    scripted.is_some_and(|scripted| {
+        blocks(route, scripted).any(|(rates, _)| !rates.rules.is_empty())
+            && request.visitor().connection.subrequest.is_none()
+            && request.head().extensions().get::<Redirected>().is_none()
+    })
+}
+
+/// The rules of all blocks around the request, each with whether it is the host. For a zone, the first one counts: the
+/// innermost, except that a guest cannot relax that of the owner.
+fn blocks<'a>(
+    route: &'a Route,
+    scripted: &'a Scripted,
+) -> impl Iterator<Item = (&'a RateRules, bool)> + Clone {
+    let host = scripted.host.iter().map(|snippet| (&snippet.rates, true));
+    let inner =
+        scripted.locations.iter().rev().chain(&route.policy.snippet).map(|snippet| (&snippet.rates, false));
+    host.clone().filter(|_| scripted.of_owner.is_some()).chain(inner).chain(host)
+}
+
+pub async fn admit(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    context: &RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    let Some(scripted) = context.scripted.as_deref() else { return Ok(()) };
+    let (settings, limiter) = (&context.settings.settings, &context.connection.pipeline.limiter);
+    let (definitions, blocks) = (settings.http_snippet.definitions(), blocks(route, scripted));
+    let status = blocks.clone().find_map(|(rates, _)| rates.status).or_else(|| definitions?.rate_status);
+    let status = status.unwrap_or_else(|| ExceededLimit::Requests.status(settings));
+    let refusal = || Refusal::with_status(status, Reason::RateLimited, "rate limit exceeded");
+
+    let values = scripted::values(Some(scripted), request, Some(route));
+    let values = RequestValues { client: network_of(values.client), ..values };
+    let of_owner = scripted.of_owner.as_ref().map(|(variables, _)| variables);
+    let (mut counted, mut delay) = (Vec::new(), Duration::ZERO);
+    for (rule, is_of_host) in
+        blocks.flat_map(|(rates, is_host)| rates.rules.iter().rev().map(move |it| (it, is_host)))
+    {
+        // The zone of a rule that is still in use can be gone from the settings.
+        let zone = definitions.and_then(|it| it.zone(&rule.zone)).ok_or_else(refusal)?;
+        if counted.contains(&&zone.name) {
+            continue;
+        }
+        counted.push(&zone.name);
+        let key = zone.key.fill_bytes(&values.for_host(of_owner.filter(|_| is_of_host)));
+        Refusal::check_work()?;
+        if key.is_empty() {
+            continue;
+        }
+        let times = |requests: u32| zone.interval.saturating_mul(requests.into());
+        let rate = Rate { interval: zone.interval, burst: times(rule.burst) };
+        let early =
+            limiter.charge_zone(&zone.name, &key, rate, context.record.started()).ok_or_else(refusal)?;
+        delay = delay.max(early.saturating_sub(Duration::from_nanos(times(rule.undelayed))));
+    }
+    if !delay.is_zero() {
+        let _place = limiter.wait().ok_or_else(refusal)?;
+        tokio::time::sleep(delay).await;
+    }
+    Ok(())
+}

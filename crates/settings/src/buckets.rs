@@ -1,0 +1,30 @@
+//! Bounds of histograms.
+
+use serde_json::Value as Json;
+
+use super::field::Unit;
+use super::value::Scalar;
+
+/// Finite and not negative.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Bound(pub f64);
+
+impl Bound {
+    pub(super) fn all(numbers: impl IntoIterator<Item = f64>) -> Vec<Self> {
+        numbers.into_iter().map(Self).collect()
+    }
+}
+
+impl Scalar for Bound {
+    fn read(text: &str, _: Unit) -> Option<Self> {
+        text.parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0).map(Self)
+    }
+
+    fn write(&self, _: Unit) -> Json {
+        Json::from(self.0.to_string())
+    }
+
+    fn expected(_: Unit) -> String {
+        "a number such as 0.25".into()
+    }
+}

@@ -1,0 +1,66 @@
+//! `limit_req`, and the zones that it counts in.
+
+use http::StatusCode;
+
+use super::request_text::RequestText;
+
+/// `limit_req_zone`. All routes that name it share its counts.
+#[derive(Debug)]
+pub struct Zone {
+    pub name: Box<str>,
+    /// A request with an empty key is not limited.
+    pub key: RequestText,
+    /// Nanoseconds between two requests at the allowed rate.
+    pub interval: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RateRules {
+    pub rules: Vec<RateRule>,
+    /// `limit_req_status`.
+    pub status: Option<StatusCode>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RateRule {
+    pub zone: Box<str>,
+    /// The requests above the rate that are served.
+    pub burst: u32,
+    /// Those of them that do not wait.
+    pub undelayed: u32,
+}
+
+impl RateRule {
+    pub(super) fn parse(arguments: &[&str]) -> Option<Self> {
+        let mut rule = Self { zone: "".into(), burst: 0, undelayed: 0 };
+        for argument in arguments {
+            match argument.split_once('=') {
+                Some(("zone", name)) => rule.zone = name.into(),
+                Some(("burst", number)) => rule.burst = number.parse().ok()?,
+                Some(("delay", number)) => rule.undelayed = number.parse().ok()?,
+                None if *argument == "nodelay" => rule.undelayed = u32::MAX,
+                _ => return None,
+            }
+        }
+        (!rule.zone.is_empty()).then_some(rule)
+    }
+}
+
+impl RateRules {
+    /// Adds those of an inner block.
+    pub fn extend(&mut self, other: &Self) {
+        self.rules.extend_from_slice(&other.rules);
+        self.status = other.status.or(self.status);
+    }
+}
+
+pub(super) fn status(text: &str) -> Option<StatusCode> {
+    text.parse().ok().filter(|status: &StatusCode| status.is_client_error() || status.is_server_error())
+}
+
+/// The nanoseconds between two requests at a rate such as `10r/s` or `30r/m`.
+pub(super) fn interval(rate: &str) -> Option<u64> {
+    let (number, seconds) =
+        rate.strip_suffix("r/m").map_or((rate.trim_end_matches("r/s"), 1_u64), |number| (number, 60));
+    (seconds * 1_000_000_000).checked_div(number.parse().ok()?)
+}

@@ -1,0 +1,90 @@
+//! The operator's limits on the annotations of Ingresses.
+
+use std::collections::BTreeMap;
+
+use portcullis_base::diagnostics::quoted;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::Risk;
+
+use super::{ISSUE_CERTIFICATE, OWN_PREFIX};
+
+/// The names of each level above `Low`, as in ingress-nginx. A name can end with `*`. Ours have the level of those that
+/// reach as far: `High` if the gateway sends requests to a server that the author names.
+const RISKS: [(Risk, &str); 3] = [
+    (Risk::Critical, "auth-snippet configuration-snippet modsecurity-snippet server-snippet stream-snippet"),
+    (
+        Risk::High,
+        "auth-signin auth-tls-error-page auth-tls-match-cn auth-url jwt-* mirror-host mirror-target \
+         modsecurity-transaction-id oidc-* proxy-ssl-name server-alias upstream-hash-by",
+    ),
+    (
+        Risk::Medium,
+        "affinity-mode allowlist-source-range api-key-* app-root auth-cache-* auth-proxy-set-headers auth-realm \
+         auth-request-redirect auth-response-headers auth-secret auth-signin-redirect-param auth-tls-secret \
+         auth-tls-verify-client blacklist-source-range canary-by-* cors-allow-headers cors-allow-methods \
+         cors-allow-origin cors-expose-headers custom-headers denylist-source-range fastcgi-* fixed-response-* \
+         force-ssl-redirect opentelemetry-operation-name permanent-redirect preserve-trailing-slash proxy-body-size \
+         proxy-cookie-* proxy-next-upstream proxy-redirect-* proxy-ssl-ciphers proxy-ssl-secret rewrite-target \
+         session-cookie-domain session-cookie-expires session-cookie-max-age session-cookie-name \
+         session-cookie-path temporal-redirect whitelist-source-range x-forwarded-prefix",
+    ),
+];
+
+#[derive(Clone, Debug, Default)]
+pub struct AuthorLimits {
+    blocked_words: Vec<String>,
+    risk: Option<Risk>,
+    pub(crate) forbids_catch_all: bool,
+}
+
+impl AuthorLimits {
+    pub fn new(settings: &Settings) -> Self {
+        let words = settings.annotation_value_word_blocklist.iter().flat_map(|list| list.split(','));
+        Self {
+            blocked_words: words.map(str::trim).filter(|word| !word.is_empty()).map(Into::into).collect(),
+            risk: settings.annotations_risk_level,
+            forbids_catch_all: settings.disable_catch_all,
+        }
+    }
+
+    /// The first key that breaks a limit, and how it does.
+    pub(crate) fn broken_by<'a>(
+        &self,
+        annotations: &'a BTreeMap<String, String>,
+        prefix: &str,
+    ) -> Option<(&'a str, String)> {
+        annotations.iter().find_map(|(key, value)| {
+            let (_, name) = key.split_once('/').filter(|(own, _)| [prefix, OWN_PREFIX].contains(own))?;
+            let word = self.blocked_words.iter().find(|word| value.contains(*word));
+            let word = word.map(|word| format!("annotation-value-word-blocklist forbids {}", quoted(word)));
+            let risk = || {
+                let (own, level) =
+                    self.risk.map(|level| (risk_of(name), level)).filter(|(own, level)| own > level)?;
+                Some(format!("annotations-risk-level is {level}, and this annotation needs {own}"))
+            };
+            Some((key.as_str(), word.or_else(risk)?))
+        })
+    }
+}
+
+fn risk_of(name: &str) -> Risk {
+    let is_it = |known: &str| known.strip_suffix('*').map_or(known == name, |start| name.starts_with(start));
+    RISKS.iter().find(|(_, names)| names.split(' ').any(is_it)).map_or(Risk::Low, |(risk, _)| *risk)
+}
+
+/// The annotations that still count for an Ingress that breaks a limit. Without them, other routes would serve its
+/// requests, it would take the paths of its main Ingress, or its hosts would open to clients without a certificate.
+pub(crate) fn remaining(annotations: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let remaining = |(key, value): (&String, &String)| match key.split_once('/')? {
+        (prefix, "rewrite-target") if !value.trim().is_empty() => {
+            Some((format!("{prefix}/use-regex"), "true".into()))
+        }
+        (_, "auth-tls-match-cn" | "auth-tls-secret" | "auth-tls-verify-client" | "auth-tls-verify-depth")
+        | (_, "canary" | "guard-path-variants" | "server-alias" | "use-regex" | ISSUE_CERTIFICATE) => {
+            Some((key.clone(), value.clone()))
+        }
+        _ => None,
+    };
+    // In reverse, so that `rewrite-target` overrides `use-regex`.
+    annotations.iter().rev().filter_map(remaining).collect()
+}

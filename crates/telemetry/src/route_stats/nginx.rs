@@ -1,0 +1,87 @@
+//! The histograms of ingress-nginx, for one method and status of a route (`nginx-metrics`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use portcullis_settings::Settings;
+use portcullis_settings::buckets::Bound;
+
+const MAX_BOUNDS: usize = 32;
+
+/// Durations are in microseconds, sizes in bytes with the head.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Measure {
+    RequestDuration,
+    /// At the backend, until the end of its response.
+    ResponseDuration,
+    HeaderDuration,
+    RequestSize,
+    ResponseSize,
+    BytesSent,
+}
+
+/// By [`Measure`]. `None` does not count.
+pub type Measured = [Option<u64>; 6];
+
+/// The sorted upper bounds of each [`Measure`].
+#[derive(Debug)]
+pub struct Buckets([Box<[u64]>; 6]);
+
+impl Buckets {
+    /// `None` without `nginx-metrics`.
+    pub fn new(settings: &Settings) -> Option<Arc<Self>> {
+        let time = || sorted(&settings.time_buckets, 1e6);
+        let [length, size] = [&settings.length_buckets, &settings.size_buckets].map(|it| sorted(it, 1.0));
+        settings
+            .has_nginx_metrics()
+            .then(|| Self([time(), time(), time(), length.clone(), length, size]).into())
+    }
+}
+
+#[allow(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "bounds are not negative, and saturate"
+)]
+fn sorted(bounds: &[Bound], factor: f64) -> Box<[u64]> {
+    let mut bounds: Vec<_> = bounds.iter().map(|bound| (bound.0 * factor).round() as u64).collect();
+    bounds.sort_unstable();
+    bounds.dedup();
+    bounds.truncate(MAX_BOUNDS);
+    bounds.into()
+}
+
+#[derive(Debug)]
+pub struct Series {
+    buckets: Arc<Buckets>,
+    /// For each measure: the sum, the count up to each bound, and the count above the last one.
+    cells: [Box<[AtomicU64]>; 6],
+}
+
+impl Series {
+    pub(super) fn new(buckets: &Arc<Buckets>) -> Self {
+        let cells =
+            buckets.0.each_ref().map(|bounds| (0..bounds.len() + 2).map(|_| AtomicU64::new(0)).collect());
+        Self { buckets: buckets.clone(), cells }
+    }
+
+    pub(super) fn observe(&self, measured: &Measured) {
+        for ((bounds, cells), value) in self.buckets.0.iter().zip(&self.cells).zip(measured) {
+            let (Some(value), [sum, counts @ ..]) = (*value, &**cells) else { continue };
+            sum.fetch_add(value, Ordering::Relaxed);
+            counts[bounds.partition_point(|bound| *bound < value)].fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The sum, and the upper bound (`None` for infinity) and cumulative count of each bucket.
+    pub fn read(&self, measure: Measure) -> (u64, impl Iterator<Item = (Option<u64>, u64)>) {
+        let bounds = self.buckets.0[measure as usize].iter().copied().map(Some).chain([None]);
+        let mut cells = self.cells[measure as usize].iter().map(|cell| cell.load(Ordering::Relaxed));
+        let sum = cells.next().unwrap_or(0);
+        let counts = cells.scan(0, |total, count| {
+            *total += count;
+            Some(*total)
+        });
+        (sum, bounds.zip(counts))
+    }
+}
