@@ -79,7 +79,7 @@ fn unsupported_features_close_the_route_and_name_an_alternative() {
     let backend = Backend::echo();
     for (annotation, alternative) in [
         (("backend-protocol", "FCGI"), "put a web server"),
-        (("modsecurity-snippet", "SecRuleEngine On"), "web application firewall"),
+        (("modsecurity-snippet", "SecRuleEngine On"), "docs/companions.md#a-firewall"),
     ] {
         let gateway = Gateway::in_front_of(backend.address(), &[annotation], &[]);
         assert_eq!(gateway.client().get("a.example", "/").status, 503);
