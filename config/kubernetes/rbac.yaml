@@ -79,7 +79,7 @@ rules:
 - apiGroups: [admissionregistration.k8s.io]
   resources: [validatingwebhookconfigurations]
   resourceNames: [portcullis]
-  verbs: [get, patch]
+  verbs: [get, list, watch, patch]
 # Service of --publish-service.
 - apiGroups: [""]
   resources: [services]

@@ -65,8 +65,10 @@ class HostNetwork(Case):
 
     def test_a_rollout_with_shared_ports_refuses_no_request(self) -> None:
         release = self.new_release("shared-ports")
-        release.install(HOST_NETWORK | {"controller.sharePorts": True})
+        release.install(HOST_NETWORK | {"controller.sharePorts": True, "controller.healthCheckHost": NODE})
         release.wait_until_ready(1)
+        self.assertIn("shop.example.com", run("kubectl portcullis hosts"))
+        # The old pod has the more specific address, which the kernel prefers.
         with lossless_load(NODE) as clients, replacing(release.selection):
-            run("kubectl -n shared-ports rollout restart daemonset/portcullis")
+            release.upgrade({"controller.healthCheckHost": ""})
         report(f"{len(clients.requests())} requests")

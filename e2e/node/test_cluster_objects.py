@@ -87,6 +87,10 @@ class WorkloadCa(Case):
         report(f"{len(outcomes)} CSRs")
         self.assertEqual(stored_root(), root)
 
+        with self.subTest("another namespace"):
+            move = f"helm upgrade portcullis {CHART} -n mesh --reset-then-reuse-values --set ca.namespace=other"
+            self.assert_fails(move, "copy the Secret istio-ca-secret there first")
+
         release.roll_back()
         self.assertEqual(stored_root(), root)
         self.assertNotIn("2000h", run("kubectl -n istio-system get deployment portcullis-ca -o jsonpath={.spec}"))

@@ -93,6 +93,19 @@ fn rejects_conflicts_and_returns_warnings() {
     assert!(refused.contains("belongs to the older Ingress admission/web"), "{refused}");
     let secrets = plane.kubectl(&["-n", "portcullis", "get", "secrets", "-o", "name"]);
     assert_eq!(secrets.trim(), "secret/portcullis-admission");
+
+    // A replica with another root, as after a change of `election-id`, does not lock the others out.
+    let flags = [&format!("--validating-webhook=127.0.0.1:{port}"), "--election-id=other"];
+    let _third = Gateway::start(&plane.kubeconfig(), &flags);
+    let roots = || {
+        let path = "jsonpath={.webhooks[0].clientConfig.caBundle}";
+        let bundle = plane.kubectl(&["get", "validatingwebhookconfiguration", "portcullis", "-o", path]);
+        portcullis_base::pem::certificates(&data_encoding::BASE64.decode(bundle.as_bytes()).unwrap())
+    };
+    eventually("the second root", || roots().is_ok_and(|roots| roots.len() == 2));
+    plane.kubectl_apply(&plain("fourth", "fourth.example.com")).unwrap();
+    plane.apply(&configuration(port));
+    expect_applied(&plane, &plain("fifth", "fifth.example.com"));
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn the_config_map_can_change_listeners() {
          next generation: listeners are opened before workers start"
     );
     assert_eq!(pending, [expected]);
-    let invalid = "ConfigMap gateway hsts: \"maybe\" is not true or false. The last value stays in use.";
+    let invalid = "ConfigMap gateway hsts: \"maybe\" is not true or false. The default is used.";
     assert_eq!(events(plane, "InvalidSetting"), [invalid]);
 }
 

@@ -50,9 +50,7 @@ fn start() -> SocketAddr {
         });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let (_stop, stopped) = tokio::sync::watch::channel(false);
-        runtime.block_on(async {
-            serve(tokio::net::TcpListener::from_std(listener).unwrap(), state, stopped).await
-        });
+        runtime.block_on(async { serve(vec![listener], state, stopped).unwrap().await });
     });
     address
 }

@@ -132,6 +132,8 @@ fn the_redirect_port_reaches_no_backend() {
             assert_eq!((response.status, response.field("location")), (status, Some(&*location)));
         }
         assert!(!gateway.reasons().contains(&"UnsupportedSetting".to_owned()));
+        let explained = gateway.api(&format!("explain?url=http://{A}:{port}/")).to_string();
+        assert!(explained.contains(&status.to_string()) && explained.contains("https://"), "{explained}");
         gateway.terminate();
         gateway.wait();
     }

@@ -149,7 +149,7 @@ fn backends_login_services_and_mirrors_follow_their_names() {
         addresses.lock().unwrap().clear();
         eventually("a failed lookup", || {
             assert!(matches!(&*client.get(A, "/").text(), "new" | "other"));
-            gateway.log().contains("its last addresses stay in use")
+            gateway.api("problems").to_string().contains("Its last addresses stay in use")
         });
         assert!(matches!(&*client.get(A, "/").text(), "new" | "other"));
         gateway.restart();

@@ -433,7 +433,7 @@ ca:
   # Deployment: in pods of its own. Gateway: in the pods of the gateway.
   mode: Deployment
   # Namespace of the root, the Lease, the Services and the Deployment. Before you change it, copy the Secret
-  # istio-ca-secret there: the CA would otherwise create another root.
+  # istio-ca-secret there. `helm upgrade` fails without it, because the CA would create another root.
   namespace: istio-system
   # Creates it if it is missing, with a Job that runs before the installation. It is never deleted. Requires rbac.create.
   createNamespace: true

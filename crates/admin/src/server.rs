@@ -17,6 +17,7 @@ use portcullis_net::control_port::http1::{self, Timeouts};
 use portcullis_net::control_port::{ControlPort, Stop};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
+use tokio::task::JoinSet;
 
 use super::query::{Query, Rejection};
 use super::scrape::{Body, scrape, whole};
@@ -60,14 +61,21 @@ pub(super) const API: [(&str, Render); 13] = [
     ("/api/v1/diagnostics", |state, _, _| Ok(api::diagnostics(state))),
 ];
 
-/// Returns when the port has drained.
-pub async fn serve(listener: TcpListener, state: Arc<AdminState>, stop: Stop) {
-    if let Ok(address) = listener.local_addr() {
-        record_connections_to(address.port());
-    }
+/// The result ends when the port has drained. Must be called in the runtime that runs it.
+pub fn serve(
+    listeners: Vec<std::net::TcpListener>,
+    state: Arc<AdminState>,
+    stop: Stop,
+) -> std::io::Result<impl Future<Output = ()>> {
     let admin = Arc::new(Admin { state, turn: Arc::default(), rendering: Semaphore::new(MAX_RENDERING) });
-    let port = ControlPort { listener, name: "admin", max_connections: CONNECTIONS, stop };
-    port.serve(|stream, stop| admin.clone().connection(stream, stop)).await;
+    let mut ports = JoinSet::new();
+    for listener in listeners {
+        record_connections_to(listener.local_addr()?.port());
+        let (listener, admin) = (TcpListener::from_std(listener)?, admin.clone());
+        let port = ControlPort { listener, name: "admin", max_connections: CONNECTIONS, stop: stop.clone() };
+        ports.spawn(port.serve(move |stream, stop| admin.clone().connection(stream, stop)));
+    }
+    Ok(async move { while ports.join_next().await.is_some() {} })
 }
 
 struct Admin {

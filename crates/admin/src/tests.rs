@@ -35,7 +35,7 @@ impl Server {
         let address = listener.local_addr().unwrap();
         let (state, view) = gateway.state();
         let (_stop, stopped) = watch::channel(false);
-        tokio::spawn(serve(listener, Arc::new(state), stopped));
+        tokio::spawn(serve(vec![listener.into_std().unwrap()], Arc::new(state), stopped).unwrap());
         Self { address, view, _stop }
     }
 

@@ -1,9 +1,9 @@
 //! Certificates of the admission webhook.
 //!
 //! All replicas share a root in a Secret. Each replica issues its own server certificate for the names in the
-//! ValidatingWebhookConfiguration. Any replica creates the root and fills an empty `caBundle`, because in a rollout the
-//! leader can be a pod without a webhook. Only the leader renews them. A renewed root keeps its key and name, so
-//! certificates verify before `caBundle` is updated.
+//! ValidatingWebhookConfiguration. Any replica creates the root and adds it to `caBundle`, because in a rollout the leader
+//! can be a pod without a webhook, or with another root. Only the leader renews it. A renewed root keeps its key and
+//! name, so certificates verify before `caBundle` is updated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::admissionregistration::v1::{ValidatingWebhook, ValidatingWebhookConfiguration};
 use kube::Error;
 use kube::api::{Api, Patch, PatchParams};
+use portcullis_kube::{Collection, List, Watch, WatchEvent};
 use portcullis_settings::Settings;
 use portcullis_tls::services::{ChainAndKey, Protocol, ServiceTls, ServiceTlsError};
 use serde_json::{Value, json};
@@ -21,6 +22,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::authority::Authority;
+use super::bundle::RootBundle;
 use super::roots::{self, RootCheck, RootError, RootOptions, SelfSignedRoot};
 use super::server_certificate::{ServerCertificate, ServerCertificateError};
 use super::store::any::AnyStore;
@@ -30,9 +32,12 @@ use super::store::kubernetes::KubernetesStore;
 const FIELD_MANAGER: &str = "portcullis-admission";
 const ROOT_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Intervals of checks, after success and after an error. A forced upgrade with Helm empties `caBundle`, and the webhook
-/// fails until the next check.
-const CHECK_INTERVAL: Duration = Duration::from_secs(4);
+/// Time for which `caBundle` keeps an earlier root, for the pods that a rollout has not replaced yet.
+const OVERLAP: Duration = Duration::from_secs(600);
+/// Intervals of checks, after success and after an error. A change of the configuration also causes one.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// Limits the writes if another controller also sets `caBundle`.
+const MIN_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +64,8 @@ pub struct WebhookIdentity {
     leader: watch::Receiver<bool>,
     root: Option<SelfSignedRoot>,
     server_certificate: Option<ServerCertificate>,
+    /// Since when `caBundle` has had other roots.
+    others_since: Option<OffsetDateTime>,
     /// To log each error once.
     last_error: Option<String>,
 }
@@ -78,7 +85,16 @@ impl WebhookIdentity {
             grace_percent: 50,
             ..RootOptions::default()
         };
-        Self { api, options, settings, leader, root: None, server_certificate: None, last_error: None }
+        Self {
+            api,
+            options,
+            settings,
+            leader,
+            root: None,
+            server_certificate: None,
+            others_since: None,
+            last_error: None,
+        }
     }
 
     /// Waits for the first certificate.
@@ -94,15 +110,26 @@ impl WebhookIdentity {
 
     /// Updates the certificate and `caBundle` until the settings are dropped.
     pub async fn keep(&mut self) {
-        let mut pause = RETRY_DELAY;
+        let (mut pause, mut watch) = (RETRY_DELAY, self.watch());
         loop {
             tokio::select! {
                 () = sleep(pause) => {}
+                () = changed(&mut watch) => {}
                 Ok(()) = self.leader.changed() => {}
-                changed = self.settings.changed() => if changed.is_err() { return },
+                changed = self.settings.changed() => match changed {
+                    Ok(()) => watch = self.watch(),
+                    Err(_) => return,
+                },
             }
             pause = self.reconcile().await;
+            sleep(MIN_INTERVAL).await;
         }
+    }
+
+    fn watch(&self) -> Watch {
+        let name = &self.settings.borrow().validating_webhook_configuration;
+        let all = Collection::new(&["admissionregistration.k8s.io/v1"], "validatingwebhookconfigurations");
+        Watch::new(List::new(self.api.clone(), all.with_fields(format!("metadata.name={name}"))))
     }
 
     /// One attempt to update the certificate and `caBundle`. Returns the time until the next one.
@@ -147,11 +174,18 @@ impl WebhookIdentity {
                     Some(ServerCertificate::new(webhook_tls, &hosts, authority.clone(), now)?)
             }
         }
-        let has_bundle =
-            |it: &ValidatingWebhook| it.client_config.ca_bundle.as_ref().is_some_and(|it| !it.0.is_empty());
-        if (leads || !webhooks.iter().all(has_bundle))
-            && let Some(patch) = bundle_patch(&name, &webhooks, &authority.roots().to_pem())
+        let (own, others) = (authority.roots(), other_roots(&webhooks, authority.roots()));
+        self.others_since = Some(self.others_since.unwrap_or(now)).filter(|_| !others.is_empty());
+        let has_own = |it: &ValidatingWebhook| {
+            let known = it.client_config.ca_bundle.as_ref().map(|it| RootBundle::from_pem_lossy(&it.0));
+            known.is_some_and(|known| known.contains_all(own))
+        };
+        let drops_others = leads && self.others_since.is_none_or(|since| now - since >= OVERLAP);
+        let bundle = if drops_others { own.to_pem() } else { own.to_pem() + &others.to_pem() };
+        if (drops_others || !webhooks.iter().all(has_own))
+            && let Some(patch) = bundle_patch(&name, &webhooks, &bundle)
         {
+            self.others_since.take_if(|_| drops_others);
             let params = PatchParams::apply(FIELD_MANAGER).force();
             with_timeout(configurations.patch(&name, &params, &Patch::Apply(patch))).await?;
             tracing::info!(configuration = name, "updated the caBundle of the admission webhook");
@@ -177,6 +211,11 @@ impl WebhookIdentity {
         self.root = Some(root);
         Err(error.into())
     }
+}
+
+/// A forced upgrade with Helm empties `caBundle`. Without the permission to watch, only the regular checks remain.
+async fn changed(watch: &mut Watch) {
+    while !matches!(watch.next().await, WatchEvent::Page(_) | WatchEvent::Applied(_)) {}
 }
 
 /// One Secret per leader election, that is, per gateway in the namespace.
@@ -210,6 +249,13 @@ fn webhook_hosts(webhooks: &[ValidatingWebhook]) -> Vec<String> {
         }
     });
     hosts.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The roots in `webhooks` that a gateway has created with another key than that of `own`.
+fn other_roots(webhooks: &[ValidatingWebhook], own: &RootBundle) -> RootBundle {
+    let bundles = webhooks.iter().filter_map(|it| it.client_config.ca_bundle.as_ref());
+    let all = bundles.flat_map(|it| RootBundle::from_pem_lossy(&it.0).iter().cloned().collect::<Vec<_>>());
+    RootBundle::new(all.filter(|it| !own.has_key_of(it) && own.iter().any(|root| root.subject == it.subject)))
 }
 
 /// Returns `None` if all webhooks have this bundle.

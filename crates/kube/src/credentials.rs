@@ -132,7 +132,7 @@ impl Source {
         let (named, authority) = named_files(&file, context.as_deref());
         files.extend(named.into_iter().map(Version::of));
         let options = KubeConfigOptions { context: context.clone(), ..KubeConfigOptions::default() };
-        let mut config = Config::from_custom_kubeconfig(file, &options).await.map_err(unusable)?;
+        let mut config = configure(file, &options).await?;
         config.root_cert_file = authority;
         Ok((config, files))
     }
@@ -167,6 +167,15 @@ pub(super) fn merge(paths: &[PathBuf]) -> Result<Kubeconfig, ApiError> {
     merged.map_err(unusable)
 }
 
+pub(super) async fn configure(file: Kubeconfig, options: &KubeConfigOptions) -> Result<Config, ApiError> {
+    let mut config = Config::from_custom_kubeconfig(file, options).await.map_err(unusable)?;
+    // kubectl ignores the line break at the end of the file.
+    if let Some(Ok(text)) = config.auth_info.token_file.as_ref().map(std::fs::read_to_string) {
+        (config.auth_info.token, config.auth_info.token_file) = (Some(text.trim().into()), None);
+    }
+    Ok(config)
+}
+
 /// The credential files and the CA file that a context names. The CA file is used only if the kubeconfig has no
 /// inline CA; `transport` reads it again every minute.
 fn named_files(file: &Kubeconfig, context: Option<&str>) -> (Vec<PathBuf>, Option<PathBuf>) {
@@ -183,7 +192,7 @@ fn named_files(file: &Kubeconfig, context: Option<&str>) -> (Vec<PathBuf>, Optio
 }
 
 /// Omits the message of the YAML parser, because it quotes the file, which can contain a token.
-pub(super) fn unusable(error: KubeconfigError) -> ApiError {
+fn unusable(error: KubeconfigError) -> ApiError {
     ApiError::Credentials(match &error {
         KubeconfigError::Parse(error) => {
             let line = error.location().map_or(0, |location| location.line());

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use kube::Config;
 use kube::config::{AuthInfo, KubeConfigOptions};
 
-use super::credentials::{default_kubeconfigs, merge, unusable};
+use super::credentials::{configure, default_kubeconfigs, merge};
 use super::{Api, ApiError, server_of, transport};
 
 /// Each field replaces that of the kubeconfig.
@@ -33,8 +33,7 @@ pub async fn connect_as_user(overrides: Overrides) -> Result<Api, ApiError> {
     let paths: Vec<_> = kubeconfig.map_or_else(existing, |path| vec![path]);
     let mut config = match &server {
         _ if !paths.is_empty() => {
-            let options = KubeConfigOptions { context, cluster, user };
-            Config::from_custom_kubeconfig(merge(&paths)?, &options).await.map_err(unusable)?
+            configure(merge(&paths)?, &KubeConfigOptions { context, cluster, user }).await?
         }
         Some(server) => Config::new(server.clone()),
         None => Config::incluster().map_err(|_| {
@@ -43,10 +42,6 @@ pub async fn connect_as_user(overrides: Overrides) -> Result<Api, ApiError> {
     };
     if let Some(server) = server {
         config.cluster_url = server;
-    }
-    // kubectl ignores the line break at the end of the file.
-    if let Some(Ok(text)) = config.auth_info.token_file.as_ref().map(std::fs::read_to_string) {
-        (config.auth_info.token, config.auth_info.token_file) = (Some(text.trim().into()), None);
     }
     if let Some(token) = token {
         config.auth_info = AuthInfo { token: Some(token.into()), ..AuthInfo::default() };

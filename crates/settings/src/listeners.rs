@@ -1,8 +1,19 @@
 //! Ports of the gateway.
 
+use std::net::{Ipv4Addr, SocketAddr};
+
 use super::Settings;
 
 impl Settings {
+    /// Port-forwarding to a pod needs the loopback address. Gateways that share their ports must all bind it, because
+    /// the kernel prefers the most specific address, and the readiness probe of each must reach its own.
+    pub fn admin_addresses(&self, is_in_pod: bool) -> impl Iterator<Item = SocketAddr> + use<> {
+        let (ip, port, loopback) = (self.admin_bind_address, self.admin_port, Ipv4Addr::LOCALHOST.into());
+        let is_needed = self.share_ports || is_in_pod && !ip.is_unspecified() && !ip.is_loopback();
+        let second = (is_needed && ip != loopback && port != 0).then_some(loopback);
+        [ip].into_iter().chain(second).map(move |ip| SocketAddr::new(ip, port))
+    }
+
     /// Returns the configured ports with their settings. Excludes ports that the system selects (0).
     pub fn listeners(&self) -> impl Iterator<Item = (&'static str, u16)> {
         let listeners = [

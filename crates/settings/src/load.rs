@@ -228,10 +228,12 @@ impl Merge<'_> {
         }
         match field(key) {
             Some(field) => {
-                let (severity, outcome) = if self.restore(field) {
-                    (Severity::Warning, "The last value stays in use.")
-                } else {
+                let (severity, outcome) = if !self.restore(field) {
                     (Severity::Error, CLOSED)
+                } else if (field.get)(&self.settings) == (field.get)(&Settings::default()) {
+                    (Severity::Warning, "The default is used.")
+                } else {
+                    (Severity::Warning, "The last value stays in use, but a new pod will not have it.")
                 };
                 self.notice(severity, report::INVALID, origin, key, format!("{fault}. {outcome}"));
             }

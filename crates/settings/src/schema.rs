@@ -198,7 +198,7 @@ settings! {
     share_ports: bool = false,
         Restart("listeners are opened before workers start"), None, "true";
     /// Address of the admin port, which serves health checks, metrics, the JSON API and the status page without
-    /// authentication.
+    /// authentication. In a pod, and with `share-ports`, 127.0.0.1 always reaches it too.
     admin_bind_address: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST),
         Restart("listeners are opened before workers start"), None, "0.0.0.0";
     /// Admin port. With 0, the system selects one.

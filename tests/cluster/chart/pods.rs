@@ -92,3 +92,13 @@ fn security_contexts_replace_only_their_own_fields() {
     assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
     assert_eq!(container["readinessProbe"]["httpGet"]["path"], "/readyz");
 }
+
+#[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
+fn a_target_port_that_the_pods_lack_gets_a_note() {
+    for (target, has_note) in [("http", false), ("redirct", true)] {
+        let values = json!({"controller": {"service": {"targetPorts": {"https": target}}}});
+        let notes = notes(&helm(), false, &values.to_string());
+        assert_eq!(notes.iter().any(|it| it.contains("no such port")), has_note, "{notes:?}");
+    }
+}

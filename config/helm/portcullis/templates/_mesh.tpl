@@ -21,6 +21,24 @@ app.kubernetes.io/component: ca
 app.kubernetes.io/component: ca
 {{- end -}}
 
+{{- /* Fails if an upgrade leaves the root behind. The Role .role shows where the CA of this release has been. */ -}}
+{{- define "portcullis.keepRoot" -}}
+{{- $release := .root.Release -}}
+{{- $new := .root.Values.ca.namespace -}}
+{{- if and $release.IsUpgrade (not (lookup "rbac.authorization.k8s.io/v1" "Role" $new .role)) -}}
+{{- range (lookup "rbac.authorization.k8s.io/v1" "Role" "" "").items -}}
+{{- $old := .metadata.namespace -}}
+{{- if and (eq .metadata.name $.role) (eq (dig "annotations" "meta.helm.sh/release-namespace" "" .metadata) $release.Namespace) -}}
+{{- range list "cacerts" "istio-ca-secret" -}}
+{{- if and (lookup "v1" "Secret" $old .) (not (lookup "v1" "Secret" $new .)) -}}
+{{- fail (printf "ca.namespace would move the CA from %s to %s, where it would create another root: copy the Secret %s there first, or delete it for a new root" $old $new .) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- /* Agents of Istio 1.3 verify `istio-citadel`, later ones the name that they connect to. */ -}}
 {{- define "portcullis.caHostIdentities" -}}
 {{- $names := list "localhost" -}}

@@ -1,6 +1,7 @@
 {{- if and (include "portcullis.caMode" .) .Values.rbac.create }}
 {{- $ca := .Values.ca }}
 {{- $name := printf "%s-ca" (include "portcullis.fullname" .) }}
+{{- include "portcullis.keepRoot" (dict "root" . "role" $name) }}
 {{- $account := dict "kind" "ServiceAccount" "name" $name "namespace" $ca.namespace }}
 {{- if eq $ca.mode "Gateway" }}
 {{- $account = merge (dict "name" (include "portcullis.serviceAccountName" .) "namespace" (include "portcullis.namespace" .)) $account }}

@@ -3,6 +3,7 @@
 mod backends;
 pub mod certificates;
 mod limits;
+mod names;
 pub mod policies;
 mod providers;
 mod relays;
@@ -44,6 +45,7 @@ impl<'a> Checks<'a> {
         for shares in host.routes.chunk_by(|a, b| Arc::ptr_eq(&a.rule, &b.rule)) {
             problems.extend(shares.first().and_then(|served| self.provider(served)));
             problems.extend(shares.first().and_then(|served| self.limit_server(served)));
+            problems.extend(shares.iter().find_map(|served| self.dns_outage(served)));
             // The paths of an object often have the same backend, and so the same problem.
             if let [ServedRoute { route, share: Share::Main, .. }] = shares {
                 let causes =

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
 use portcullis_compile::report::Report;
+use portcullis_proxy::exchange::last_addresses::LastAddresses;
 use portcullis_proxy::exchange::providers::Providers;
 use portcullis_proxy::limit_sharing::SharingStatus;
 use portcullis_snapshot::Snapshot;
@@ -20,7 +21,8 @@ pub struct Configuration {
     pub diagnostics: DiagnosticSet,
     /// `false` until the generation serves traffic.
     pub is_served: bool,
-    /// Unlike the rest, the state of these two changes.
+    /// Unlike the rest, the state of these changes.
+    pub last_addresses: Option<Arc<LastAddresses>>,
     pub providers: Option<Arc<Providers>>,
     pub limit_sharing: Option<Arc<SharingStatus>>,
 }
@@ -38,6 +40,7 @@ impl Configuration {
             inventory,
             diagnostics,
             is_served: true,
+            last_addresses: None,
             providers: None,
             limit_sharing: None,
         }

@@ -75,6 +75,19 @@ impl<'a> Repairs<'a> {
         Repair { text: format!("Start the backend at {endpoint}, or correct {place}. To check it"), code }
     }
 
+    pub fn name(self, name: &str) -> Repair {
+        if self.is_cluster() {
+            return Repair {
+                text: "Correct the name, or repair the DNS server of the cluster. To read its log".into(),
+                code: "kubectl -n kube-system logs -l k8s-app=kube-dns".into(),
+            };
+        }
+        Repair {
+            text: "Correct the name, or repair the servers in /etc/resolv.conf. To check them".into(),
+            code: format!("getent ahosts -- {}", quote(name)),
+        }
+    }
+
     pub fn ejected(self, service: &ObjectName, endpoint: &Endpoint) -> Repair {
         let text = format!("Read the log of the backend at {endpoint}, or restart it. To check it");
         Repair { text, ..self.backend(service, endpoint, None) }

@@ -77,7 +77,8 @@ impl Survey {
         let hosts = self.verdicts.iter().filter(is_unsteady).map(|verdict| &verdict.host.pattern);
         let hosts: Vec<_> = hosts.chain(history.hosts_with_errors()).collect();
         // If the clock was set back, any certificate may not be valid yet. Only a full survey checks relays.
-        if now < self.at || !self.relays.is_empty() || 2 * hosts.len() >= self.verdicts.len() {
+        let has_outage = self.configuration.last_addresses.as_ref().is_some_and(|it| it.has_outage(now));
+        if now < self.at || has_outage || !self.relays.is_empty() || 2 * hosts.len() >= self.verdicts.len() {
             return Affected::All;
         }
         Affected::Hosts(hosts.into_iter().cloned().collect())

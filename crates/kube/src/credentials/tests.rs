@@ -94,7 +94,7 @@ async fn a_changed_token_file_is_read_again() {
     let api = connect(Some(&file)).await.unwrap();
     assert_eq!(status(&api).await, 200);
     server.accept("renewed");
-    std::fs::write(&token, "renewed").unwrap();
+    std::fs::write(&token, "renewed\n").unwrap();
     assert_eq!(status(&api).await, 200);
 }
 

@@ -20,7 +20,7 @@ use super::port_thread::{self, Drained};
 use super::workers::Workers;
 
 pub(super) struct AdminPort {
-    listener: Option<TcpListener>,
+    listeners: Option<Vec<TcpListener>>,
     task: Option<Drained>,
     stop: watch::Sender<bool>,
     pub view: watch::Sender<Arc<View>>,
@@ -35,11 +35,11 @@ pub(super) struct AdminPort {
 }
 
 impl AdminPort {
-    pub fn new(listener: TcpListener, workers: &Workers, now: i64) -> std::io::Result<Self> {
+    pub fn new(listeners: Vec<TcpListener>, workers: &Workers, now: i64) -> std::io::Result<Self> {
         let monitor = Monitor::new(Configuration::at_startup(workers.shared.load()), workers.stats.clone());
         monitor.start()?;
         Ok(Self {
-            listener: Some(listener),
+            listeners: Some(listeners),
             task: None,
             stop: watch::Sender::new(false),
             view: watch::Sender::new(Arc::default()),
@@ -75,7 +75,7 @@ impl Control {
     }
 
     pub(super) fn start_admin(&mut self) -> anyhow::Result<()> {
-        let Some(listener) = self.admin.listener.take() else { return Ok(()) };
+        let Some(listeners) = self.admin.listeners.take() else { return Ok(()) };
         let mut registry = Registry::default();
         self.stapler.metrics().register(registry.sub_registry_with_prefix("portcullis"));
         self.revocation.metrics.register(registry.sub_registry_with_prefix("portcullis"));
@@ -93,8 +93,8 @@ impl Control {
             view: self.admin.view.subscribe(),
         };
         let stop = self.admin.stop.subscribe();
-        let serve = move |listener| portcullis_admin::serve(listener, Arc::new(state), stop);
-        self.admin.task = Some(port_thread::spawn("admin", listener, serve)?);
+        let serve = move || portcullis_admin::serve(listeners, Arc::new(state), stop);
+        self.admin.task = Some(port_thread::spawn("admin", serve)?);
         Ok(())
     }
 }

@@ -25,7 +25,7 @@ impl Announcement {
                 listeners.filter_map(|listener| listener.socket.local_addr().ok()).collect();
             bound.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
         };
-        let mut admin = sockets.admin.local_addr()?;
+        let mut admin = sockets.admin.first().ok_or(std::io::ErrorKind::NotFound)?.local_addr()?;
         if admin.ip().is_unspecified() {
             admin.set_ip(Ipv4Addr::LOCALHOST.into());
         }

@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::thread;
 
 use anyhow::Context;
+use portcullis_base::pod::PodIdentity;
 use portcullis_ca::instance::Listeners;
 use portcullis_net::listen;
 use portcullis_proxy::worker::{ListenerKind, WorkerListener};
@@ -18,7 +19,7 @@ pub(super) struct Sockets {
     pub listeners: Vec<SocketRequest>,
     /// By worker.
     pub workers: Vec<Vec<WorkerListener>>,
-    pub admin: TcpListener,
+    pub admin: Vec<TcpListener>,
     pub ca: Listeners,
     pub webhook: Option<TcpListener>,
 }
@@ -32,7 +33,7 @@ impl Sockets {
         let count = worker_count(settings);
         let listeners = listeners(settings, count);
         let mut workers: Vec<Vec<WorkerListener>> = (0..count).map(|_| Vec::new()).collect();
-        let (mut admin, mut webhook, mut ca) = (None, None, Listeners::default());
+        let (mut admin, mut webhook, mut ca) = (Vec::new(), None, Listeners::default());
         for (listener, sockets) in listeners.iter().zip(link.listen(listeners.clone())?) {
             let kind = match listener.port {
                 Port::HttpPort => ListenerKind::Http,
@@ -41,7 +42,7 @@ impl Sockets {
                 Port::MeshPort => ListenerKind::Tls(TlsPort::Mesh),
                 Port::HbonePort => ListenerKind::Hbone,
                 Port::AdminPort => {
-                    admin = sockets.into_iter().next();
+                    admin.extend(sockets.into_iter().next());
                     continue;
                 }
                 Port::WebhookPort => {
@@ -61,7 +62,7 @@ impl Sockets {
                 worker.extend(sockets.into_iter().map(|socket| WorkerListener { socket, kind }));
             }
         }
-        Ok(Self { listeners, workers, admin: admin.context("the admin port has no socket")?, ca, webhook })
+        Ok(Self { listeners, workers, admin, ca, webhook })
     }
 }
 
@@ -95,15 +96,16 @@ fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
             listeners.push(request(settings, port, SocketAddr::new(settings.ca_bind_address, number), 1));
         }
     }
-    listeners.push(admin_port(settings));
+    listeners.extend(admin_port(settings));
     if let Some(address) = settings.validating_webhook.filter(|_| settings.source.capabilities().api_server) {
         listeners.push(request(settings, Port::WebhookPort, address, 1));
     }
     listeners
 }
 
-pub(super) fn admin_port(settings: &Settings) -> SocketRequest {
-    request(settings, Port::AdminPort, SocketAddr::new(settings.admin_bind_address, settings.admin_port), 1)
+pub(super) fn admin_port(settings: &Settings) -> Vec<SocketRequest> {
+    let addresses = settings.admin_addresses(PodIdentity::from_environment().pod().is_some());
+    addresses.map(|address| request(settings, Port::AdminPort, address, 1)).collect()
 }
 
 fn request(settings: &Settings, port: Port, address: SocketAddr, sockets: usize) -> SocketRequest {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use portcullis_admin::AdminState;
 use portcullis_admin::monitor::Monitor;
 use portcullis_admin::monitor::configuration::Configuration;
@@ -20,7 +20,6 @@ use portcullis_sources::{Batch, WatchState};
 use portcullis_store::objects::{ConfigMap, ObjectName};
 use portcullis_telemetry::histogram::{APPLY_BOUNDS, Histogram};
 use portcullis_tls::tickets::Tickets;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
@@ -78,8 +77,7 @@ struct StandbyAdmin {
 
 impl StandbyAdmin {
     fn start(settings: &Settings, link: &Link) -> anyhow::Result<Self> {
-        let listener = link.listen(vec![sockets::admin_port(settings)])?.into_iter().flatten().next();
-        let listener = TcpListener::from_std(listener.context("the admin port has no socket")?)?;
+        let listeners = link.listen(sockets::admin_port(settings))?.into_iter().flatten().collect();
         let tickets = Tickets::new(settings.ssl_session_timeout)?;
         let empty = Compiled::empty(&Arc::new(settings.clone()), &tickets, now())?;
         let shared = Shared::new(Arc::new(empty.snapshot));
@@ -94,7 +92,7 @@ impl StandbyAdmin {
             view: view.subscribe(),
         };
         let (_stop, stopped) = watch::channel(false);
-        spawn_local(portcullis_admin::serve(listener, Arc::new(state), stopped));
+        spawn_local(portcullis_admin::serve(listeners, Arc::new(state), stopped)?);
         Ok(Self { view, _stop })
     }
 

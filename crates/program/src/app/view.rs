@@ -60,6 +60,7 @@ impl Control {
             let (snapshot, report) = (self.workers.shared.load(), self.compiled.report.clone());
             let inventory = self.admin.inventory.clone();
             let configuration = Configuration {
+                last_addresses: Some(self.workers.last_addresses.clone()),
                 providers: Some(self.workers.providers.clone()),
                 limit_sharing: Some(self.limit_sharing.status.clone()),
                 ..Configuration::new(snapshot, report, inventory, diagnostics.clone())

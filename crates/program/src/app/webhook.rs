@@ -157,8 +157,11 @@ async fn serve(
         () = stopped(&mut stop) => return,
     };
     let drain = stop.clone();
-    let run = move |listener| Admission { listener, tls, annotation_options, stop: drain }.run(reviews);
-    let drained = match port_thread::spawn("webhook", listener, run) {
+    let run = move || {
+        let listener = tokio::net::TcpListener::from_std(listener)?;
+        Ok(Admission { listener, tls, annotation_options, stop: drain }.run(reviews))
+    };
+    let drained = match port_thread::spawn("webhook", run) {
         Ok(drained) => drained,
         Err(error) => return tracing::error!(%error, "cannot start the admission webhook"),
     };

@@ -1,7 +1,6 @@
 //! Client of the admin port, for the commands that query a running gateway.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -119,9 +118,8 @@ fn local(port: u16) -> String {
 
 /// That of a gateway that was started in the same container or environment.
 fn default_address() -> String {
-    if let Some(settings) = own_container::gateway_settings() {
-        let ip = Some(settings.admin_bind_address).filter(|ip| !ip.is_unspecified());
-        return SocketAddr::new(ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), settings.admin_port).to_string();
+    if let Some(address) = own_container::gateway_settings().and_then(|it| it.admin_addresses(false).last()) {
+        return if address.ip().is_unspecified() { local(address.port()) } else { address.to_string() };
     }
     local(std::env::var("PORTCULLIS_ADMIN_PORT").ok().and_then(|port| port.parse().ok()).unwrap_or(PORT))
 }

@@ -1,7 +1,7 @@
 //! The last addresses of names, which outlive their backends and the generation. They are used while DNS fails.
 
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ahash::AHashMap;
 use portcullis_snapshot::endpoint_host::EndpointHost;
@@ -11,10 +11,25 @@ use serde::{Deserialize, Serialize};
 const MAX_NAMES: usize = 4096;
 /// For each name.
 const MAX_ADDRESSES: usize = 16;
+/// Seconds for which a failed lookup counts. Requests repeat it, so after that the name is not in use.
+const OUTAGE_LIFE: i64 = 60;
 
-/// Shared by all workers. Only lookups take its lock.
+/// Shared by all workers. Only lookups and the monitor take its lock.
 #[derive(Default)]
-pub struct LastAddresses(Mutex<AHashMap<Name, Vec<SocketAddr>>>);
+pub struct LastAddresses(Mutex<AHashMap<Name, Entry>>);
+
+struct Entry {
+    addresses: Vec<SocketAddr>,
+    outage: Option<Outage>,
+}
+
+/// Lookups of a name that have failed in a row. Times are Unix seconds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outage {
+    pub error: Arc<str>,
+    pub since: i64,
+    until: i64,
+}
 
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Name {
@@ -35,15 +50,32 @@ impl Name {
 
 impl LastAddresses {
     pub fn save_state(&self) -> SavedAddresses {
-        SavedAddresses(self.table().clone().into_iter().collect())
+        SavedAddresses(self.table().iter().map(|(name, it)| (name.clone(), it.addresses.clone())).collect())
     }
 
     pub fn restore_state(&self, SavedAddresses(saved): SavedAddresses) {
-        self.table().extend(saved);
+        self.table()
+            .extend(saved.into_iter().map(|(name, addresses)| (name, Entry { addresses, outage: None })));
     }
 
     pub fn get(&self, host: &EndpointHost, port: u16) -> Option<Vec<SocketAddr>> {
-        self.table().get(&Name::new(host, port)).cloned()
+        Some(self.table().get(&Name::new(host, port))?.addresses.clone())
+    }
+
+    pub fn outage(&self, host: &EndpointHost, port: u16, now: i64) -> Option<Outage> {
+        self.table().get(&Name::new(host, port))?.outage.clone().filter(|outage| now < outage.until)
+    }
+
+    pub fn has_outage(&self, now: i64) -> bool {
+        self.table().values().flat_map(|it| &it.outage).any(|outage| now < outage.until)
+    }
+
+    /// Records a failed lookup, until the next [`set`](Self::set).
+    pub fn fail(&self, host: &EndpointHost, port: u16, error: &str, now: i64) {
+        if let Some(Entry { outage, .. }) = self.table().get_mut(&Name::new(host, port)) {
+            let since = outage.take().filter(|it| now < it.until).map_or(now, |it| it.since);
+            *outage = Some(Outage { error: error.into(), since, until: now + OUTAGE_LIFE });
+        }
     }
 
     pub fn set(&self, host: &EndpointHost, port: u16, addresses: &[SocketAddr]) {
@@ -53,11 +85,12 @@ impl LastAddresses {
             table.clear();
         }
         if !addresses.is_empty() {
-            table.insert(name, addresses.iter().take(MAX_ADDRESSES).copied().collect());
+            let addresses = addresses.iter().take(MAX_ADDRESSES).copied().collect();
+            table.insert(name, Entry { addresses, outage: None });
         }
     }
 
-    fn table(&self) -> MutexGuard<'_, AHashMap<Name, Vec<SocketAddr>>> {
+    fn table(&self) -> MutexGuard<'_, AHashMap<Name, Entry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -74,11 +107,23 @@ mod tests {
     }
 
     #[test]
+    fn an_outage_ends_with_an_answer_or_with_the_requests() {
+        let (last, host) = (LastAddresses::default(), EndpointHost::from("store"));
+        let since = |now| last.outage(&host, 80, now).map(|it| it.since);
+        let answer = || last.set(&host, 80, &[([192, 0, 2, 1], 80).into()]);
+        answer();
+        [100, 150].into_iter().for_each(|now| last.fail(&host, 80, "no response", now));
+        assert_eq!([since(200), since(210)], [Some(100), None]);
+        answer();
+        assert_eq!(since(200), None);
+    }
+
+    #[test]
     fn the_table_is_bounded() {
         let (last, host) = (LastAddresses::default(), EndpointHost::from("store"));
         let set = |port: usize| last.set(&host, port as u16, &[([192, 0, 2, 1], 80).into(); 100]);
         (0..MAX_NAMES).chain(0..MAX_NAMES).for_each(set);
-        assert_eq!(last.table().values().flatten().count(), MAX_NAMES * MAX_ADDRESSES);
+        assert_eq!(last.table().values().flat_map(|it| &it.addresses).count(), MAX_NAMES * MAX_ADDRESSES);
         set(MAX_NAMES);
         assert_eq!(last.table().len(), 1);
     }

@@ -40,6 +40,12 @@ pub enum LookupError {
     Failed(String),
 }
 
+impl LookupError {
+    pub fn silent() -> Self {
+        Self::Failed("no response".into())
+    }
+}
+
 /// The contents of `resolv.conf`.
 pub struct Servers(pub ResolverConfig, pub ResolverOpts);
 

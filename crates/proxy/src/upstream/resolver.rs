@@ -16,6 +16,7 @@ use std::time::Duration;
 use ahash::AHashMap;
 use arc_swap::ArcSwap;
 use futures_util::future::LocalBoxFuture;
+use portcullis_base::clock;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_base::outgoing::lookup::addresses_blocking;
 use portcullis_net::interfaces;
@@ -42,6 +43,8 @@ const MAX_TTL: Duration = Duration::from_secs(30);
 const GRACE: Duration = Duration::from_secs(2);
 /// They wait at most this long, and then use the old answer until the lookup ends.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// A lookup that takes this much longer counts as an outage. That leaves time for two silent servers.
+const SILENCE: Duration = Duration::from_secs(2);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Names of URLs. When full, the table is cleared.
 const MAX_NAMES: usize = 1024;
@@ -142,8 +145,7 @@ impl Resolver {
         let lookup = async move {
             let _share = share;
             let found = timeout(LOOKUP_TIMEOUT, found).await;
-            let Found { addresses, ttl } =
-                found.unwrap_or_else(|_| Err(LookupError::Failed("no response".into())))?;
+            let Found { addresses, ttl } = found.unwrap_or_else(|_| Err(LookupError::silent()))?;
             let mut addresses = match api_server {
                 None => Ok(addresses),
                 Some(api_server) => {
@@ -193,6 +195,11 @@ async fn publish(
         LiveCluster::Newer(known) => Some(known),
         LiveCluster::Configured(_) => Some(Arc::new(cluster.resolved_to(host, &last.get(host, port)?))),
     };
+    let report = |error: &LookupError| {
+        let (backend, name) = (&cluster.key, &**host);
+        tracing::warn!(%backend, name, %error, "cannot resolve a name, so its last addresses stay in use");
+        last.fail(host, port, &error.to_string(), clock::now());
+    };
     let (mut lookup, mut lock) = (Box::pin(lookup), Some(lock));
     let outcome = match timeout(PATIENCE, &mut lookup).await {
         Ok(outcome) => outcome,
@@ -206,7 +213,15 @@ async fn publish(
                 })));
                 drop(lock.take());
             }
-            lookup.await
+            match timeout(SILENCE, &mut lookup).await {
+                Ok(outcome) => outcome,
+                Err(_) => {
+                    if lock.is_none() {
+                        report(&LookupError::silent());
+                    }
+                    lookup.await
+                }
+            }
         }
     };
     match (outcome, known()) {
@@ -216,8 +231,7 @@ async fn publish(
             store(addresses.map_err(Unresolved::Refused), ttl.clamp(MIN_TTL, MAX_TTL));
         }
         (Err(error @ LookupError::Failed(_)), Some(known)) => {
-            let (backend, name) = (&cluster.key, &**host);
-            tracing::warn!(%backend, name, %error, "cannot resolve a name, so its last addresses stay in use");
+            report(&error);
             store(Ok(known), GRACE);
         }
         (Err(error), _) => {

@@ -86,6 +86,9 @@ impl Checks<'_> {
 
     /// `relayed` is `None` for HTTP.
     pub fn unhealthy(&self, cluster: &Cluster, relayed: Option<Transport>) -> Option<Problem> {
+        if let Some(problem) = self.unresolved(cluster) {
+            return Some(problem);
+        }
         let cluster = &*cluster.live();
         let Some((endpoint, failure)) = cluster.failing().max_by_key(|(_, failure)| failure.since) else {
             return self.silent(cluster).filter(|_| relayed.is_none());

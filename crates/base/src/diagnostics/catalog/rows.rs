@@ -148,6 +148,8 @@ topics! {
         InvalidBackendCa: "The CA for a backend or provider is invalid.", "Correct `ca.crt` in its Secret.";
         InvalidService: "An entry of the TCP or UDP services is invalid.", "Correct it; see [TCP and UDP](layer4.md).";
         NoAddress: "An endpoint has no valid address.", "Add an IP address.";
+        NameNotResolved: "DNS fails for the name of a backend, or does not have it.",
+            "Correct the name, or repair the DNS server.";
         NoEndpoints: "The Service has no ready endpoint, so requests get 503.",
             "Check its pods; in a folder, add an EndpointSlice or use `ExternalName`.";
         NoService: "An EndpointSlice names no Service.", "Add the label `kubernetes.io/service-name`.";

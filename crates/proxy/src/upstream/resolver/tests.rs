@@ -96,6 +96,8 @@ async fn addresses_outlive_a_failing_server_but_not_their_record() {
             let served = timeout(2 * PATIENCE, request(&resolver, &cluster)).await;
             assert_eq!(served.unwrap().0, "192.0.2.1");
         }
+        let (host, port, _) = cluster.name().unwrap();
+        assert!(resolver.last.outage(host, port, clock::now()).is_some());
         server.set("");
         server.delay.set(SECOND / 10);
         sleep(60 * SECOND).await;
