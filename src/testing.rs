@@ -4,6 +4,7 @@
 pub mod backend;
 pub mod client;
 pub mod fuzz;
+pub mod geoip;
 pub mod hbone;
 pub mod knot;
 pub mod mesh_traffic;

@@ -12,7 +12,7 @@ pub use portcullis_proxy::fuzz::{
 };
 pub use portcullis_snapshot::fuzz::path;
 pub use portcullis_sources::fuzz::{manifests, renewal_info};
-pub use portcullis_store::fuzz::{annotation, plain_yaml};
+pub use portcullis_store::fuzz::{annotation, plain_yaml, setting_snippets};
 pub use portcullis_telemetry::fuzz::{otlp_reply, traceparent};
 pub use portcullis_tls::fuzz::{certificate_path, client_hello, spiffe_id};
 pub use portcullis_tokens::fuzz::{claim_rules, token};
@@ -63,6 +63,7 @@ mod tests {
                 pem_pair,
                 manifests,
                 plain_yaml,
+                setting_snippets,
                 proxy_header,
                 client_hello,
                 ocsp_response,

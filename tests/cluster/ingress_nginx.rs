@@ -99,7 +99,7 @@ fn migrate_reads_a_cluster_and_writes_values_that_install() {
         migrate.arg("--kubeconfig").arg(plane.kubeconfig()).current_dir(plane.path()).output().unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    for expected in ["edge/forum", "1 refused", "use-geoip2", "--sort-backends"] {
+    for expected in ["edge/forum", "1 refused", "ssl-early-data", "--sort-backends"] {
         assert!(report.contains(expected), "{output:?}");
     }
 

@@ -25,7 +25,7 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata: { name: controller, namespace: edge }
-data: { proxy-body-size: 8m, use-geoip2: "true", ssl-session-ticket-key: not-for-reports }
+data: { proxy-body-size: 8m, ssl-early-data: "true", ssl-session-ticket-key: not-for-reports }
 ---
 apiVersion: v1
 kind: ConfigMap

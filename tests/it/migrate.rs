@@ -211,7 +211,10 @@ fn reads_flags_and_config_maps_of_the_deployment() {
     let (code, settings, values) =
         migrate_installation(include_str!("../ingress-nginx/installation.yaml"), "");
     assert_eq!(code, Some(1));
-    assert_eq!(settings, ["--sort-backends", "ssl-session-ticket-key", "use-geoip2"]);
+    assert_eq!(
+        settings,
+        ["--maxmind-license-key", "--sort-backends", "ssl-early-data", "ssl-session-ticket-key"]
+    );
     assert_eq!(values["tcp"], json!({"5432": "edge/database:5432"}));
     assert_eq!(values["controller"]["ingressClass"], "public");
     assert_eq!(values["controller"]["config"]["proxy-body-size"], "8m");

@@ -4,6 +4,7 @@ mod accel;
 mod authors;
 mod dashboards;
 mod proxies;
+mod responses;
 mod server_names;
 mod sessions;
 

@@ -2,6 +2,7 @@
 
 mod bodies;
 mod definitions;
+mod geoip;
 mod locations;
 mod tls;
 mod variables;

@@ -8,9 +8,9 @@ use std::process::{Child, Command};
 
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
-use portcullis::testing::{eventually, ports};
+use portcullis::testing::{eventually, geoip, ports};
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::case::{Case, DOMAIN, USERS};
@@ -38,7 +38,7 @@ impl Server {
         let [http, https] = ports::free_addresses();
         let (ports, services, site) = (Ports { http, https }, Services::start(cases), site());
         let modules = installation.join("usr/lib/nginx/modules");
-        let modules = ["ndk_http", "ngx_http_set_misc", "ngx_http_headers_more_filter"]
+        let modules = ["ndk_http", "ngx_http_set_misc", "ngx_http_headers_more_filter", "ngx_http_geoip2"]
             .map(|name| format!("load_module {}/{name}_module.so;\n", modules.display()))
             .concat();
         // Only root can change the user, and the default user could not read the folder.
@@ -146,6 +146,12 @@ fn site() -> PemPair {
 
 fn folder_with(files: &[(&str, &str)]) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
+    let record = json!({
+        "city": {"names": {"en": "Zürich"}}, "location": {"latitude": 47.3769, "metro_code": 807},
+        "subdivisions": [{"iso_code": "ZH"}], "is_anonymous": true,
+    });
+    let database = geoip::database(&[([192, 0, 2, 0].into(), 25, record)]);
+    fs::write(folder.path().join("places.mmdb"), database).unwrap();
     for (name, content) in files {
         let path = folder.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -109,9 +109,10 @@ fn slash_kept_in_redirect(it: &Difference<'_>, at: &Context<'_>) -> bool {
 }
 
 fn canonical_path(it: &Difference<'_>, at: &Context<'_>) -> bool {
-    let canonical = |values: &[String]| values.concat().replace("/x/../a/./", "/a/").replace("%2F", "/");
-    let is_rewritten = at.case.mentions("rewrite") && it.part == ":request";
-    (at.request.target.contains("/../") || is_rewritten) && canonical(it.nginx) == canonical(it.portcullis)
+    let canonical = |values: &[String]| values.concat().replace("/x/../a/./", "/a/");
+    let has_merged =
+        it.part == ":request" && it.nginx.concat().replacen(" //", " /", 1) == it.portcullis.concat();
+    has_merged || at.request.target.contains("/../") && canonical(it.nginx) == canonical(it.portcullis)
 }
 
 fn no_upgrade_to_http(it: &Difference<'_>, _: &Context<'_>) -> bool {

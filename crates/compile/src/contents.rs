@@ -33,6 +33,7 @@ const CONTENTS: &[Content] = &[
     snippet_annotations,
     passed_services,
     zones,
+    pages,
     token,
     api_key,
     users,
@@ -99,6 +100,18 @@ fn zones(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy)
     missing.map_or(Ok(()), |(annotation, zone)| {
         let problem = format!(
             "limit_req names the zone {zone:?}: the setting http-snippet needs a supported limit_req_zone for it"
+        );
+        Err(Problem::closing(annotation, "SnippetRefused", &problem))
+    })
+}
+
+fn pages(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
+    let is_defined = |name| settings.server_snippet.snippet().is_some_and(|it| it.page(name).is_some());
+    let missing = effects.pages.iter().find(|(_, name)| !is_defined(name));
+    missing.map_or(Ok(()), |(annotation, name)| {
+        let problem = format!(
+            "error_page names {name}: the server-snippet of this Ingress or of the settings needs such a location, \
+             which ends with `return` and forwards nothing"
         );
         Err(Problem::closing(annotation, "SnippetRefused", &problem))
     })

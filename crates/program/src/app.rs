@@ -12,6 +12,7 @@ mod diagnostics;
 mod drain;
 mod edits;
 mod gate_state;
+mod geoip;
 mod handover;
 mod http3;
 mod issuers;
@@ -78,6 +79,7 @@ use admin_port::AdminPort;
 use announcement::Announcement;
 use diagnostics::MergedDiagnostics;
 use edits::{Edits, Followers};
+pub use geoip::GeoFiles;
 use handover::Handover;
 use http3::Http3;
 use issuers::Issuers;
@@ -143,6 +145,7 @@ pub fn serve(
     control.stapler.inherit(withdrawals);
     control.edits.file = inputs.file.clone().map(Arc::new);
     control.edits.notices.clone_from(&loaded.notices);
+    control.read_databases();
     runtime.block_on(control.run(inputs, loaded))
 }
 
@@ -150,6 +153,7 @@ pub fn serve(
 struct Control {
     settings: Arc<Settings>,
     edits: Edits,
+    geo_files: GeoFiles,
     followers: Followers,
     store: Store,
     sources: SourceState,
@@ -205,6 +209,7 @@ impl Control {
         Ok(Self {
             announcement,
             edits: Edits::new(now()),
+            geo_files: GeoFiles::default(),
             followers: Followers::new(&settings, logging),
             store: Store::with_annotation_options(AnnotationOptions::new(&settings)).with_services(
                 settings.tcp_services_configmap.clone(),
@@ -339,6 +344,9 @@ impl Control {
                         self.compile();
                     }
                     self.send_traffic_state();
+                    if self.read_databases() {
+                        self.publish_view();
+                    }
                     self.retry_ports();
                     self.renew_local_certificates();
                     traffic_state_due = Instant::now() + traffic_state::INTERVAL;

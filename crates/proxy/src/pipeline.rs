@@ -193,6 +193,7 @@ async fn decide(
         Box::pin(access::zones::admit(request, &matched.route, context)).await?;
     }
     let admitted = access::decide(request, &matched, context).await?;
+    request.check_data()?;
     if buffering::applies(request, &matched.route.policy) {
         // Boxed, to keep the future of the common case small.
         Box::pin(buffering::buffer(request, &matched.route, &mut context.record)).await?;

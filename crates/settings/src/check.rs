@@ -8,6 +8,7 @@ use portcullis_base::names::canonical_host;
 use super::Settings;
 use super::choices::{ForwardClientCert, TlsVersion};
 use super::schema::{FIELDS, field};
+use super::snippets::geoip;
 use super::snippets::places::{self, Place};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -218,6 +219,11 @@ pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
                           and the client: add the network of the load balancer to `proxy-real-ip-cidr`";
             warnings.push(BrokenRule { key, reason });
         }
+    }
+    if s.use_geoip2 && s.maxmind_edition_ids.iter().any(|it| geoip::block_for(it, &s.geoip2_dir).is_none()) {
+        let reason =
+            "has an edition without variables: use one that docs/geoip.md lists, such as GeoLite2-City";
+        warnings.push(BrokenRule { key: "maxmind-edition-ids", reason });
     }
     if s.enable_opentelemetry && s.otlp_collector_host.is_none() {
         let reason = "has no effect without `otlp-collector-host`";

@@ -76,6 +76,7 @@ pub const FLAGS: &[&str] = &[
     "metrics-per-undefined-host",
     "report-status-classes",
     "disable-catch-all",
+    "maxmind-edition-ids",
     "ssl-session-ticket-secret",
     "update-status",
     "publish-status-address",

@@ -4,18 +4,21 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
-use super::ingress_nginx::{Treatment, split_http_snippet};
+use super::Settings;
+use super::ingress_nginx::{HttpParts, Treatment};
 use super::value::{Invalid, Raw, Unit, Value};
 use crate::snippets::definitions::Definitions;
-use crate::snippets::syntax;
+use crate::snippets::geoip::{self, DatabaseFile};
+use crate::snippets::{Context, Origin, Snippet, syntax};
 
 /// Snippets with the same text are equal.
 #[derive(Clone, Debug, Default)]
 pub struct HttpSnippet {
     written: String,
+    /// Set by [`Settings::define`], like the next field.
     definitions: Option<Arc<Definitions>>,
-    /// Of everything that is no definition.
-    pub(super) treatments: Vec<Treatment>,
+    /// The directives that every server inherits.
+    pub(super) inherited: String,
 }
 
 impl HttpSnippet {
@@ -28,8 +31,62 @@ impl HttpSnippet {
         self.definitions().is_some_and(|definitions| definitions.zone(name).is_some())
     }
 
+    pub fn databases(&self) -> &[Arc<DatabaseFile>] {
+        self.definitions().map_or(&[], |definitions| &definitions.databases)
+    }
+
     pub(super) fn variables(&self) -> &[Box<str>] {
         self.definitions().map_or(&[], |definitions| &definitions.names)
+    }
+
+    /// Of everything that is neither a definition nor inherited.
+    pub(super) fn treatments(&self) -> Vec<Treatment> {
+        HttpParts::of(&self.written).treatments
+    }
+}
+
+impl Settings {
+    /// Reads the definitions, which depend on several settings. They can read the variables that `snippets` assign. One
+    /// that is not supported is left out, which closes only what reads its variable.
+    pub(super) fn define<'a>(&mut self, snippets: impl Iterator<Item = &'a Raw>) -> Vec<Treatment> {
+        let HttpParts { definitions, inherited, .. } = HttpParts::of(&self.http_snippet.written);
+        let (mut directives, mut problems) = (Vec::new(), Vec::new());
+        for block in definitions {
+            match syntax::directives(block) {
+                Some(read) => directives.extend(read),
+                None => problems.push("a definition is not valid nginx configuration".into()),
+            }
+        }
+        // Editions can have the same variables, and `http-snippet` can replace them.
+        for edition in self.maxmind_edition_ids.iter().filter(|_| self.use_geoip2) {
+            let Some(mut block) = geoip::block_for(edition, &self.geoip2_dir) else { continue };
+            let defines = |it: &syntax::Directive, name: &String| {
+                it.arguments.last() == Some(name) || it.block.iter().flatten().any(|it| it.name == *name)
+            };
+            let is_new = |entry: &syntax::Directive| !directives.iter().any(|it| defines(it, &entry.name));
+            block.block.iter_mut().for_each(|entries| entries.retain(is_new));
+            directives.push(block);
+        }
+        let assigned = snippets.flat_map(|raw| Snippet::variables_in(&raw.to_string())).collect();
+        let is_empty = directives.is_empty();
+        let (definitions, refused) = Definitions::read(directives, assigned);
+        problems
+            .extend(refused.iter().take(100).map(|(name, why)| format!("the definition of `{name}`: {why}")));
+        let mut treatments: Vec<_> =
+            problems.into_iter().map(|why| Treatment::Unsupported(why.into())).collect();
+
+        let http = &mut self.http_snippet;
+        http.definitions = (!is_empty).then(|| definitions.into());
+        let origin = Origin::Setting { dispensable: |_| false, variables: http.variables() };
+        http.inherited = match Snippet::parse(&inherited, Context::Server, origin) {
+            Ok(snippet) if snippet.zones.iter().all(|zone| http.has_zone(zone)) => inherited,
+            _ => {
+                treatments
+                    .push(Treatment::Unenforced("`limit_req` is invalid, or its zone is not defined".into()));
+                String::new()
+            }
+        };
+        treatments
     }
 }
 
@@ -39,25 +96,9 @@ impl PartialEq for HttpSnippet {
     }
 }
 
-/// A definition that is not supported is left out, which closes only what reads its variable.
 impl Value for HttpSnippet {
     fn parse(raw: &Raw, _: Unit) -> Result<Self, Invalid> {
-        let written = raw.to_string();
-        let (blocks, mut treatments) = split_http_snippet(&written);
-        let mut unsupported = |why: String| treatments.push(Treatment::Unsupported(why.into()));
-        let mut directives = Vec::new();
-        for block in blocks {
-            match syntax::directives(block) {
-                Some(read) => directives.extend(read),
-                None => unsupported("a definition is not valid nginx configuration".into()),
-            }
-        }
-        let (definitions, refused) = Definitions::read(directives);
-        refused
-            .iter()
-            .take(100)
-            .for_each(|(name, why)| unsupported(format!("the definition of `{name}`: {why}")));
-        Ok(Self { definitions: (!written.is_empty()).then(|| definitions.into()), written, treatments })
+        Ok(Self { written: raw.to_string(), ..Self::default() })
     }
 
     fn to_json(&self, _: Unit) -> Json {

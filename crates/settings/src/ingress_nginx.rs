@@ -10,7 +10,7 @@ mod snippet;
 use std::borrow::Cow;
 
 pub(super) use flags::{DEFAULTS, Takes, all as all_flags};
-pub(super) use snippet::{is_harmless, split_http_snippet};
+pub(super) use snippet::{HttpParts, is_harmless};
 
 use super::field::Unit;
 use super::modsecurity;

@@ -31,6 +31,7 @@ pub mod server_url;
 mod snippet;
 pub mod snippets;
 pub mod traces;
+pub mod user_agents;
 pub mod value;
 mod waypoint;
 pub mod yaml;

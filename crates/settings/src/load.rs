@@ -21,7 +21,7 @@ use super::field::{Field, display};
 use super::ingress_nginx::{self, Treatment};
 use super::openssl;
 use super::schema::{FIELDS, field};
-use super::snippet::SettingSnippet;
+use super::snippet;
 use super::value::Raw;
 pub use report::{LoadError, Notice, Origin, SettingError, SettingProblem};
 
@@ -177,21 +177,18 @@ impl Merge<'_> {
     }
 
     fn set(&mut self, origin: &Origin, field: &'static Field, value: &Raw) {
-        match field.key {
-            "server-snippet" | "location-snippet" => {
-                self.snippets.push((origin.clone(), field, value.clone()))
-            }
-            _ => self.apply(origin, field, value),
+        if snippet::KEYS.contains(&field.key) {
+            self.snippets.push((origin.clone(), field, value.clone()));
+        } else {
+            self.apply(origin, field, value);
         }
     }
 
     fn apply(&mut self, origin: &Origin, field: &Field, value: &Raw) {
         let settings = &mut self.settings;
         let set = openssl::fit(field.key, value).and_then(|filtered| {
-            let defined = &settings.http_snippet;
             match field.key {
-                "server-snippet" => settings.server_snippet = SettingSnippet::read(value, defined)?,
-                "location-snippet" => settings.location_snippet = SettingSnippet::read(value, defined)?,
+                key if snippet::KEYS.contains(&key) => settings.set_snippet(key, value)?,
                 _ => (field.set)(settings, &filtered.value)?,
             }
             Ok(filtered.ignored)
@@ -213,7 +210,7 @@ impl Merge<'_> {
                     self.notice(Severity::Warning, report::UNSUPPORTED, origin, field.key, message);
                 }
                 if field.key == "http-snippet" {
-                    let treatments = self.settings.http_snippet.treatments.clone();
+                    let treatments = self.settings.http_snippet.treatments();
                     treatments.into_iter().for_each(|it| self.treat(origin, field.key, it));
                 }
             }
@@ -275,7 +272,14 @@ impl Merge<'_> {
     }
 
     fn finish(mut self) -> Result<Loaded, LoadError> {
-        for (origin, field, value) in std::mem::take(&mut self.snippets) {
+        let (mut snippets, origin) = (std::mem::take(&mut self.snippets), self.origin_of("http-snippet"));
+        for treatment in self.settings.define(snippets.iter().map(|(.., value)| value)) {
+            self.treat(&origin, "http-snippet", treatment);
+        }
+        // Even an empty one inherits directives.
+        let _ = self.settings.set_snippet("server-snippet", &Raw::Text(String::new()));
+        snippets.sort_by_key(|(_, field, _)| snippet::KEYS.iter().position(|key| *key == field.key));
+        for (origin, field, value) in snippets {
             self.apply(&origin, field, &value);
         }
         self.remove_invalid_combinations();

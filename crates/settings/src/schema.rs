@@ -27,6 +27,7 @@ use super::serial::Serial;
 use super::server_url::ServerUrl;
 use super::snippet::SettingSnippet;
 use super::traces::{Ratio, SpanName};
+use super::user_agents::UserAgents;
 use super::value::Value;
 
 pub fn field(key: &str) -> Option<&'static Field> {
@@ -787,6 +788,9 @@ settings! {
     /// Media types that are compressed with gzip or zstd, in addition to `text/html`. `*` means all.
     gzip_types: Vec<String> = text_types(),
         Dynamic, None, "application/json text/css";
+    /// Regular expression for the `User-Agent` of clients that get no gzip, or `msie6`. It ignores case.
+    gzip_disable: Option<UserAgents> = None,
+        Dynamic, None, "^LegacyClient/";
     /// Compresses responses with brotli if the client accepts it.
     enable_brotli: bool = false,
         Dynamic, None, "true";
@@ -813,10 +817,23 @@ settings! {
     /// removes the header.
     proxy_set_headers: Option<ObjectName> = None,
         Dynamic, None, "ingress/request-headers";
-    /// [Variables and zones](snippets.md#definitions) for all snippets: `map`, `geo` and `limit_req_zone`. Other
-    /// directives are reported, and close all routes if they may restrict access.
+    /// [Variables and zones](snippets.md#definitions) for all snippets: `map`, `geo`, `geoip2` and `limit_req_zone`.
+    /// `limit_req` applies to all hosts. Other directives are reported, and close all routes if they may restrict access.
     http_snippet: HttpSnippet = HttpSnippet::default(),
         Dynamic, None, "map $http_user_agent $is_crawler { default 0; ~*bot 1; }";
+    /// Defines the [variables of MaxMind databases](geoip.md) for snippets, headers and the access log.
+    use_geoip2: bool = false,
+        Dynamic, None, "true";
+    /// The databases of `use-geoip2`. Each is the file `EDITION.mmdb` in `geoip2-dir`.
+    maxmind_edition_ids: Vec<String> = vec!["GeoLite2-City".into(), "GeoLite2-ASN".into()],
+        Dynamic, None, "GeoLite2-Country";
+    /// Folder with the databases of `use-geoip2`.
+    geoip2_dir: PathBuf = "/etc/ingress-controller/geoip".into(),
+        Dynamic, None, "/var/lib/GeoIP";
+    /// Media type of a text that a snippet returns without `default_type`. Default: `text/html` if the text starts
+    /// with a tag, otherwise `text/plain`.
+    default_type: Option<String> = None,
+        Dynamic, None, "application/json";
     /// nginx configuration for all hosts, as in the annotation [`server-snippet`](annotations.md#server-snippet).
     server_snippet: SettingSnippet<true> = SettingSnippet::default(),
         Dynamic, None, "add_header X-Frame-Options DENY;";

@@ -6,6 +6,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::schema::{FIELDS, Settings, field};
+use super::snippet;
 use super::value::Raw;
 
 /// Same format as a settings file.
@@ -19,9 +20,18 @@ impl Serialize for Settings {
 impl<'de> Deserialize<'de> for Settings {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut settings = Self::default();
-        for (key, raw) in BTreeMap::<String, Raw>::deserialize(deserializer)? {
+        let mut all = BTreeMap::<String, Raw>::deserialize(deserializer)?;
+        let snippets = snippet::KEYS.map(|key| (key, all.remove(key).unwrap_or(Raw::Text(String::new()))));
+        for (key, raw) in all {
             if let Some(field) = field(&key) {
                 (field.set)(&mut settings, &raw).map_err(|e| D::Error::custom(format!("{key}: {e}")))?;
+            }
+        }
+        settings.define(snippets.iter().map(|(_, raw)| raw));
+        for (key, raw) in snippets {
+            // A last good snippet can have lost a definition.
+            if settings.set_snippet(key, &raw).is_err() {
+                settings.unenforced_restrictions.push(key.into());
             }
         }
         Ok(settings)

@@ -19,13 +19,16 @@ pub struct SettingSnippet<const FOR_SERVERS: bool> {
     parsed: Option<Arc<Snippet>>,
     /// The variables of `http-snippet` that it reads.
     defined: Vec<Box<str>>,
+    /// The directives of `http-snippet` that precede it.
+    inherited: String,
 }
 
 impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
     /// Unsupported directives are ignored unless they may restrict access.
-    pub(super) fn read(raw: &Raw, http: &HttpSnippet) -> Result<Self, Invalid> {
+    fn read(raw: &Raw, http: &HttpSnippet, server: Option<&Snippet>) -> Result<Self, Invalid> {
         let (written, variables) = (raw.to_string(), http.variables());
-        if written.trim().is_empty() {
+        let inherited = if FOR_SERVERS { http.inherited.clone() } else { String::new() };
+        if written.trim().is_empty() && inherited.is_empty() {
             return Ok(Self::default());
         }
         let context = if FOR_SERVERS { Context::Server } else { Context::Route };
@@ -36,11 +39,17 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
             expected: format!("a snippet that can be applied: {error}"),
         };
         let origin = Origin::Setting { dispensable: is_harmless, variables };
-        let snippet = Snippet::parse(&written, context, origin).map_err(|error| invalid(&error))?;
+        let snippet = Snippet::parse(&format!("{inherited}{written}"), context, origin)
+            .map_err(|error| invalid(&error))?;
+        if let Some(name) =
+            snippet.missing_pages().find(|name| server.is_none_or(|it| it.page(name).is_none()))
+        {
+            return Err(invalid(&format!("server-snippet has no location {name} that ends with `return`")));
+        }
         if let Some(zone) = snippet.zones.iter().find(|zone| !http.has_zone(zone)) {
             return Err(invalid(&format!("http-snippet does not define the zone {zone:?}")));
         }
-        Ok(Self { written, parsed: Some(snippet.into()), defined })
+        Ok(Self { written, parsed: Some(snippet.into()), defined, inherited })
     }
 
     /// `None` if it is empty.
@@ -59,7 +68,21 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
     }
 }
 
+/// The settings that depend on [`Settings::define`], in the order in which they are read.
+pub(super) const KEYS: [&str; 2] = ["server-snippet", "location-snippet"];
+
 impl Settings {
+    /// Sets one of [`KEYS`].
+    pub(super) fn set_snippet(&mut self, key: &str, raw: &Raw) -> Result<(), Invalid> {
+        if key == "server-snippet" {
+            self.server_snippet = SettingSnippet::read(raw, &self.http_snippet, None)?;
+        } else {
+            let server = self.server_snippet.parsed.as_deref();
+            self.location_snippet = SettingSnippet::read(raw, &self.http_snippet, server)?;
+        }
+        Ok(())
+    }
+
     /// Whether the snippet with this key reads a variable that `http-snippet` no longer defines.
     pub(super) fn lacks_definition(&self, key: &str) -> bool {
         let read = match key {
@@ -83,13 +106,13 @@ impl Settings {
 
 impl<const FOR_SERVERS: bool> PartialEq for SettingSnippet<FOR_SERVERS> {
     fn eq(&self, other: &Self) -> bool {
-        self.written == other.written && self.defined == other.defined
+        (&self.written, &self.defined, &self.inherited) == (&other.written, &other.defined, &other.inherited)
     }
 }
 
 impl<const FOR_SERVERS: bool> Value for SettingSnippet<FOR_SERVERS> {
     fn parse(raw: &Raw, _: Unit) -> Result<Self, Invalid> {
-        Self::read(raw, &HttpSnippet::default())
+        Self::read(raw, &HttpSnippet::default(), None)
     }
 
     fn to_json(&self, _: Unit) -> Json {

@@ -12,6 +12,7 @@ mod directives;
 pub mod error;
 pub mod error_rules;
 pub mod facts;
+pub mod geoip;
 pub mod header_rules;
 pub mod locations;
 pub mod places;
@@ -36,7 +37,7 @@ use cookie_flags::Cookies;
 use directives::declarations::Declarations;
 use error::Causes;
 pub use error::SnippetError;
-use error_rules::ErrorRule;
+use error_rules::{ErrorRule, Page};
 use header_rules::HeaderRules;
 use locations::{LocationBlock, LocationPath};
 use proxying::{ProxyOptions, ProxyPass, ServicePort};
@@ -63,6 +64,8 @@ pub struct Snippet {
     pub locations: Vec<LocationBlock>,
     pub rates: RateRules,
     pub error_rules: Vec<ErrorRule>,
+    /// The named locations that `error_page` can lead to.
+    pub pages: Vec<(Box<str>, Arc<Self>)>,
     /// Only in a location.
     pub pass: Option<Arc<ProxyPass>>,
     /// The location is only for `X-Accel-Redirect` and rewrites.
@@ -127,6 +130,20 @@ impl Snippet {
             && self.locations.is_empty()
             && self.rates == RateRules::default()
             && self.error_rules.is_empty()
+            && self.pages.is_empty()
+    }
+
+    pub fn page(&self, name: &str) -> Option<&Arc<Self>> {
+        self.pages.iter().find(|(known, _)| **known == *name).map(|(_, page)| page)
+    }
+
+    /// The named locations that its `error_page` expects in the snippet of the server.
+    pub fn missing_pages(&self) -> impl Iterator<Item = &str> {
+        let names = self.error_rules.iter().filter_map(|rule| match &rule.page {
+            Page::Named(name) => Some(&**name),
+            Page::Redirect(_) => None,
+        });
+        names.filter(|name| self.page(name).is_none())
     }
 
     /// Whether no `limit_except` denies the request.
@@ -143,7 +160,7 @@ impl Snippet {
                 visit(pattern);
             }
         }
-        self.error_rules.iter().for_each(|rule| rule.page.visit_patterns(visit));
+        self.pages.iter().for_each(|(_, page)| page.visit_patterns(visit));
         for location in &self.locations {
             if let LocationPath::Pattern(pattern) = &location.path {
                 visit(pattern);
@@ -166,6 +183,7 @@ impl Snippet {
         self.rates.extend(&other.rates);
         // The first rule for a status applies.
         self.error_rules.splice(..0, other.error_rules.iter().cloned());
+        self.pages.extend_from_slice(&other.pages);
         self.proxy = other.proxy.within(self.proxy);
         self.media_type = other.media_type.clone().or(self.media_type.take());
         self.variables.extend(other.variables.iter().cloned());

@@ -167,6 +167,15 @@ impl Cors {
         }
     }
 
+    /// Follows [`mark`](Self::mark). ingress-nginx sends these with every response.
+    pub fn describe(&self, headers: &mut Fields) {
+        if headers.contains(ACCESS_CONTROL_ALLOW_ORIGIN) {
+            headers.insert(ACCESS_CONTROL_ALLOW_METHODS, &self.methods);
+            headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, &self.headers);
+            headers.insert(ACCESS_CONTROL_MAX_AGE, HeaderValue::from(self.max_age));
+        }
+    }
+
     /// Fields of a preflight response. Without them, the browser does not send the request.
     pub fn preflight(&self, request: &Fields) -> Fields {
         let mut headers = Fields::new();

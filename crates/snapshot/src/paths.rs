@@ -12,6 +12,7 @@ mod canonical;
 mod covering;
 pub mod patterns;
 pub mod readings;
+pub mod respelled;
 #[cfg(test)]
 mod tests;
 mod texts;

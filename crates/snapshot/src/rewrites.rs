@@ -1,6 +1,6 @@
 //! Rewrites of requests for the backend: path, `Host` and `X-Forwarded-Prefix`.
 //!
-//! The result is always a canonical path. Text that a client contributes through capture groups cannot add `..`
+//! Text that a client contributes through capture groups cannot add `..`
 //! segments, start a query or fragment, or add query parameters.
 
 mod url;
@@ -15,6 +15,7 @@ use portcullis_settings::snippets::request_text::{RequestText, RequestValues, sp
 pub use self::url::UrlTarget;
 use super::path_change::PathChange;
 use super::paths::patterns::{Captures, MAX_GROUPS, PathPattern};
+use super::paths::respelled::respelled_path;
 use super::paths::{PathError, assembled_path, canonical_path};
 
 /// In bytes: the longest URI that `http::Uri` supports.
@@ -197,6 +198,26 @@ pub enum RewriteError {
     TooLong,
 }
 
+/// The form in which a backend gets a rewritten path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spelling {
+    Canonical,
+    Nginx,
+}
+
+impl Spelling {
+    pub fn of(is_nginx: bool) -> Self {
+        if is_nginx { Self::Nginx } else { Self::Canonical }
+    }
+
+    pub fn apply(self, path: &str) -> Result<Cow<'_, str>, PathError> {
+        match self {
+            Self::Canonical => assembled_path(path),
+            Self::Nginx => respelled_path(path).map(Cow::Owned),
+        }
+    }
+}
+
 impl PathTarget {
     /// Parses a path with an optional query.
     pub fn parse(text: &str) -> Result<Self, TemplateError> {
@@ -249,11 +270,20 @@ impl PathTarget {
 
     /// Path and query for the backend. `query` is that of the request.
     pub fn fill(&self, captures: &Captures<'_>, query: Option<&str>) -> Result<String, RewriteError> {
+        self.fill_as(Spelling::Canonical, captures, query)
+    }
+
+    pub fn fill_as(
+        &self,
+        spelling: Spelling,
+        captures: &Captures<'_>,
+        query: Option<&str>,
+    ) -> Result<String, RewriteError> {
         let mut path = self.path.fill(captures).ok_or(RewriteError::TooLong)?;
         if !path.starts_with('/') {
             path.insert(0, '/');
         }
-        let canonical = match assembled_path(&path)? {
+        let canonical = match spelling.apply(&path)? {
             Cow::Borrowed(_) => None,
             Cow::Owned(canonical) => Some(canonical),
         };

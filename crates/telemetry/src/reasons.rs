@@ -97,6 +97,9 @@ reasons! {
         "An auth-url leads to a route with a fixed 2xx response, which would allow every client.",
         "Point auth-url to the authentication service, or remove fixed-response-* from its route.";
     Forbidden: "forbidden", FORBIDDEN, "The authentication service denied the request.";
+    GeoDatabaseMissing: "geo_database_missing", SERVICE_UNAVAILABLE,
+        "The route or its access rules read a MaxMind database that is missing.",
+        "Provide the file that portcullis problems names.";
     HealthCheck: "health_check", OK, "The gateway answers this path for health checks of load balancers.";
     HttpsRedirect: "https_redirect", PERMANENT_REDIRECT, "Plain HTTP is redirected to HTTPS.";
     InvalidBackend: "invalid_backend", INTERNAL_SERVER_ERROR, "The route has no valid backend.";

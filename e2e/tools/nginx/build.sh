@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Unpacks nginx of Debian testing with two modules in target/nginx, for tests/oracle. Requires Debian 12 or later, whose
+# Unpacks nginx of Debian testing with three modules in target/nginx, for tests/oracle. Requires Debian 12 or later, whose
 # own nginx may be too old: before 1.23, variables hold only the first of several fields with one name.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -21,7 +21,7 @@ unpack() {
   apt=(apt-get -qq -o "Dir::State=$state" -o "Dir::State::status=$state/status" -o "Dir::Cache=$state"
     -o "Dir::Etc::SourceList=$state/sources.list" -o Dir::Etc::SourceParts=- -o "APT::Sandbox::User=$(id -un)")
   "${apt[@]}" update --error-on=any
-  "${apt[@]}" install --download-only --no-install-recommends nginx libnginx-mod-http-{headers-more-filter,set-misc}
+  "${apt[@]}" install --download-only --no-install-recommends nginx libnginx-mod-http-{geoip2,headers-more-filter,set-misc}
   for package in "$state"/archives/*.deb; do dpkg-deb --extract "$package" "$folder"; done
 
   # With its own loader and libraries, the program needs no chroot.

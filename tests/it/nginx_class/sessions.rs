@@ -77,3 +77,22 @@ fn a_session_stays_with_its_canary() {
         assert_eq!(visit(&gateway, "/", &cookie), ([backend.to_owned()].into(), None));
     }
 }
+
+#[test]
+fn the_hash_reads_the_groups_and_the_rewritten_path() {
+    let pods = pods();
+    let addresses: Vec<_> = pods.iter().map(Backend::address).collect();
+    let setup = |key: &str| {
+        let ingress = Ingress::new("a", A).path("ImplementationSpecific", "/t/([^/]+)/(.*)", "web");
+        let ingress = ingress.annotation("rewrite-target", "/$2").annotation("upstream-hash-by", key);
+        Setup::new().setting(NGINX).service("web", &addresses).ingress(&ingress).start()
+    };
+    let (by_group, by_path, by_argument) = (setup("$1"), setup("$uri"), setup("$arg_key"));
+    for name in ["ann", "bob", "cy", "di", "eve", "flo"] {
+        let pod = |gateway: &Gateway, query: &str| {
+            gateway.client().get(A, &format!("/t/{name}/x{name}{query}")).text()
+        };
+        assert_eq!(pod(&by_group, ""), pod(&by_argument, &format!("?key={name}")));
+        assert_eq!(pod(&by_path, ""), pod(&by_argument, &format!("?key=/x{name}")));
+    }
+}

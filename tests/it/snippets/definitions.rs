@@ -70,3 +70,59 @@ fn no_reading_of_a_path_avoids_a_map() {
         ["/shop", "/admin", "/%61dmin", "/admin;x"].map(|path| answer(&gateway, "a.example", path, "").0);
     assert_eq!(statuses, [200, 403, 403, 400]);
 }
+
+#[test]
+fn snippets_of_the_settings_keep_their_definitions_after_a_crash() {
+    let backend = Backend::echo();
+    let gateway =
+        serve(&backend, ingress("a", "configuration-snippet", "error_page 410 = @away; return 410;"))
+            .ingress(&ingress("b", "configuration-snippet", "error_page 410 = @missing;"))
+            .setting("http-snippet: 'map $copy $is_bad { x 1; }'")
+            .setting(
+                "server-snippet: 'set $copy $arg_a; location @away { return 302 https://help.example/; }'",
+            )
+            .setting("location-snippet: 'error_page 403 = @away; if ($is_bad) { return 403; }'")
+            .ingress(&ingress("c", "configuration-snippet", "add_header A b;"))
+            .start();
+    let requests = [("a.example", "/"), ("b.example", "/"), ("c.example", "/"), ("c.example", "/?a=x")];
+    let statuses = || requests.map(|(host, path)| answer(&gateway, host, path, "").0);
+    assert_eq!(statuses(), [302, 503, 200, 302]);
+    gateway.crash();
+    assert_eq!(statuses(), [302, 503, 200, 302]);
+}
+
+#[test]
+fn a_limit_of_the_http_block_covers_all_hosts_and_no_dry_run_lifts_it() {
+    let backend = Backend::echo();
+    let gateway = serve(&backend, ingress("a", "configuration-snippet", "add_header A b;"))
+        .ingress(&ingress("b", "configuration-snippet", "limit_req zone=hosts; limit_req_dry_run on;"))
+        .setting("http-snippet: 'limit_req_zone $host zone=hosts:1m rate=1r/m; limit_req zone=hosts;'")
+        .start();
+    for host in ["a.example", "b.example"] {
+        assert_eq!([(); 2].map(|()| answer(&gateway, host, "/", "").0), [200, 503]);
+    }
+}
+
+#[test]
+fn the_numbers_of_definitions_and_rules_are_limited() {
+    let backend = Backend::echo();
+    let maps: String = (1..=128).map(|number| format!("map $arg_a $v{number} {{ x 1; }} ")).collect();
+    let (rate, page) = ("limit_req zone=z burst=9 nodelay; ", "error_page 403 https://help.example/; ");
+    let cases = [
+        ("if ($v127) { return 403; }".into(), 200),
+        ("if ($v128) { return 403; }".into(), 503),
+        (rate.repeat(8), 200),
+        (rate.repeat(9), 503),
+        (page.repeat(16), 200),
+        (page.repeat(17), 503),
+    ];
+    let mut setup = serve(&backend, ingress("a", "configuration-snippet", "add_header A b;"));
+    for (number, (snippet, _)) in cases.iter().enumerate() {
+        setup = setup.ingress(&ingress(&format!("case{number}"), "configuration-snippet", snippet));
+    }
+    let gateway =
+        setup.setting(&format!("http-snippet: 'limit_req_zone $host zone=z:1m rate=9r/s; {maps}'")).start();
+    for (number, (snippet, status)) in cases.iter().enumerate() {
+        assert_eq!(answer(&gateway, &format!("case{number}.example"), "/", "").0, *status, "{snippet}");
+    }
+}

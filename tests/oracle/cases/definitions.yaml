@@ -76,3 +76,41 @@
     GET /api/public
     GET /api/secret
     GET /api/internal
+
+- name: geoip2
+  ingresses:
+  - configuration-snippet: |
+      proxy_set_header X-Values "<$city> <$latitude> <$metro> <$region> <$subregion> <$is_anonymous> <$whole> <$own_city>";
+      set $refusal "$arg_check$is_banned";
+      if ($refusal = y1) { return 403; }
+  requests: |
+    GET / | X-Address: 192.0.2.1
+    GET / | X-Address: 192.0.2.200
+    GET / | X-Address: 2001:db8::1
+    GET / | X-Address: nothing
+    GET /?check=y | X-Address: 192.0.2.1
+    GET /?check=y | X-Address: 192.0.2.200
+
+- name: a dry run of limit_req
+  ingresses:
+  - configuration-snippet: |
+      limit_req zone=clients;
+      limit_req_dry_run on;
+  requests: |
+    GET / | X-Client: dry
+    GET / | X-Client: dry
+
+- name: error_page with a location of the other snippet
+  ingresses:
+  - server-snippet: |
+      location @closed { add_header Retry-After 60 always; default_type text/plain; return 503 "closed"; }
+      location @moved { rewrite ^/(.*) https://new.example/$1 permanent; }
+    configuration-snippet: |
+      error_page 418 = @closed;
+      error_page 410 = @moved;
+      if ($arg_a) { return 418; }
+      if ($arg_b) { return 410; }
+  requests: |
+    GET /
+    GET /?a=1
+    GET /page?b=1

@@ -85,3 +85,19 @@
   requests: |
     GET / | Host: other
     GET / | Host: other | Authorization: Basic ann:secret
+
+- name: the spelling of a rewritten path
+  ingresses:
+  - { path: /app(.*), rewrite-target: /$1 }
+  - { path: /base(.*), rewrite-target: /v1/$1 }
+  - path: /
+    configuration-snippet: |
+      rewrite ^/old(.*) /new/$1 break;
+  requests: |
+    GET /app/a
+    GET /app/a//b/
+    GET /base/a%3Ab%40c%2B%5B1%5D?d=%3A
+    GET /base/https%3A%2F%2Fa.example%2F
+    GET /base/%20%25%3F%23%c3%bc%7C%252F
+    GET /base/a;b=c,d
+    GET /old/a%2Fb%3A

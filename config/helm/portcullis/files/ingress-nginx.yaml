@@ -9,7 +9,7 @@ controller:
   enableMimalloc: ""
   extraModules: there are no modules of nginx
   healthCheckPath: ""
-  maxmindLicenseKey: there is no GeoIP database
+  maxmindLicenseKey: the gateway downloads no database; mount the files, see docs/geoip.md
   name: ""
   tcp:
     configMapNamespace: the ConfigMap is in the namespace of the release

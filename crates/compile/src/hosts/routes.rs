@@ -221,12 +221,13 @@ impl<'a> Hosts<'a> {
         let groups = groups.max(prefix.as_ref().map_or(0, |prefix| prefix.groups()));
         let redirect = rewriting.redirect.clone();
         let mut rewrite = Rewrite { pattern: None, target, redirect, path: None, host, prefix };
-        let is_for_snippet = policy.snippet.as_ref().is_some_and(|it| it.reads_groups)
-            && pattern.is_some_and(|it| it.groups() > 0);
-        if groups > 0 || rewrite.redirect.is_some() || is_for_snippet {
+        let reads_groups = policy.snippet.as_ref().is_some_and(|it| it.reads_groups)
+            || policy.hash_by.as_ref().is_some_and(|it| it.key.has_groups());
+        let has_readers = reads_groups && pattern.is_some_and(|it| it.groups() > 0);
+        if groups > 0 || rewrite.redirect.is_some() || has_readers {
             rewrite.pattern = pattern.cloned();
         }
-        (!rewrite.is_empty() || is_for_snippet).then(|| Box::new(rewrite))
+        (!rewrite.is_empty() || has_readers).then(|| Box::new(rewrite))
     }
 }
 

@@ -153,6 +153,7 @@ impl Control {
                 super::start::exempt_from_refusal(&settings);
                 self.followers.update(&settings);
                 self.settings = settings;
+                self.read_databases();
                 self.compile();
             }
             Reload::Rejected(error) => {

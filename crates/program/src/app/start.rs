@@ -95,6 +95,12 @@ impl Control {
         self.settings.state_dir.as_deref().filter(|_| kept).map(|folder| folder.join(MANIFEST_CACHE))
     }
 
+    /// Returns whether their diagnostics have changed. A pod keeps no copies, because its state directory is in memory.
+    pub(super) fn read_databases(&mut self) -> bool {
+        let state_dir = self.manifest_cache().and(self.settings.state_dir.as_deref());
+        self.geo_files.refresh(&self.settings, state_dir)
+    }
+
     /// Directory of the on-disk cache, if enabled.
     pub(super) fn object_cache(&self) -> Option<PathBuf> {
         let kept = self.settings.keep_objects && self.settings.source.capabilities().api_server;

@@ -44,6 +44,7 @@ impl Control {
         others.extend(self.sources.diagnostics());
         others.extend(self.limit_server_outage());
         others.extend(self.zone_diagnostic());
+        others.extend(self.geo_files.diagnostics());
         others.extend(self.ports.diagnostics(&self.settings));
         others.extend(self.udp_ports.diagnostics(&self.settings));
         others.extend_from_slice(&self.http3.diagnostics);

@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::examine::{Examined, examine};
 use super::output::{Text, Tone, colors};
+use crate::app::GeoFiles;
 
 /// Validate manifests and print problems
 #[derive(Debug, Args)]
@@ -87,7 +88,9 @@ fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     let Loaded { settings, notices } = loaded;
     let of_files = acme::check_files(&settings)
         .map(|error| Diagnostic::general(Severity::Error, "", "IssuerUnavailable", with_causes(&error)));
-    let of_files: Vec<_> = of_files.collect();
+    let mut databases = GeoFiles::default();
+    databases.refresh(&settings, None);
+    let of_files: Vec<_> = of_files.chain(databases.diagnostics()).collect();
     let Examined { objects, diagnostics, .. } = examine(paths, settings)?;
     let mut diagnostics: Vec<_> =
         notices.iter().map(Notice::diagnostic).chain(of_files).chain(diagnostics).collect();

@@ -344,6 +344,15 @@ mod tests {
         LimitedObject { kind: Kind::Ingress, name }
     }
 
+    #[test]
+    fn the_requests_that_wait_are_limited() {
+        let limiter = Arc::<Limiter>::default();
+        let mut places: Vec<_> = (0..=MAX_WAITING).map_while(|_| limiter.wait()).collect();
+        assert_eq!(places.len(), 10_000);
+        places.pop();
+        assert!(limiter.wait().is_some());
+    }
+
     struct Fixture {
         limiter: Arc<Limiter>,
         now: Instant,

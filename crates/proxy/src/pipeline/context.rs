@@ -192,7 +192,9 @@ impl<'a> RequestContext<'a> {
             && scripted.is_none_or(|scripted| !scripted.has_own_body);
         let page_for = |route| ErrorPage::new(request, route, scripted, forwarding.is_some());
         self.error_page = matched.filter(|_| gets_page).and_then(page_for);
-        let replies = scripted.filter(|_| gets_page).map(|it| error_rules::prepare(request, route, it));
+        let replies = scripted
+            .filter(|_| gets_page)
+            .map(|it| error_rules::prepare(request, route, rules.as_deref(), it));
         if let Some((scripted, replies)) = self.scripted.as_mut().zip(replies) {
             scripted.error_replies = replies;
         }

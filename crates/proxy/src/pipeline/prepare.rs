@@ -30,6 +30,7 @@ use super::refusal::Refusal;
 use super::route::Matched;
 use super::scripted;
 use crate::client::body::RequestBody;
+use crate::exchange::headers::X_ORIGINAL_FORWARDED_FOR;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::record::Record;
 
@@ -123,6 +124,13 @@ fn introduce_as_nginx(
     }
     if let Some(host) = visitor.forwarded_host() {
         head.headers_mut().insert(HOST, host);
+    }
+    let field = &*visitor.settings.settings.forwarded_for_header;
+    if !field.eq_ignore_ascii_case("x-forwarded-for") {
+        let claimed =
+            HeaderName::try_from(field).ok().and_then(|name| Some(head.headers().get(name)?.owned()));
+        head.headers_mut().remove(X_ORIGINAL_FORWARDED_FOR);
+        head.headers_mut().extend(claimed.map(|value| (X_ORIGINAL_FORWARDED_FOR, value)));
     }
     if policy.protocol == BackendProtocol::ClientScheme {
         *about_client = Rc::new(about_client.on_connection(visitor.connection.tls.is_some()));

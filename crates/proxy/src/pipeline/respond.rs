@@ -33,6 +33,7 @@ use super::receive::target::allows_hsts;
 use super::refusal::Refusal;
 use super::responses;
 use super::route::snippets::error_rules;
+use super::scripted::ErrorReply;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{request_id, strip_response};
 use crate::exchange::own_cookies::{self, SetCookies};
@@ -61,7 +62,8 @@ pub fn refuse(refusal: Refusal, headers: &Fields, context: &mut RequestContext<'
 #[cold]
 pub fn apply_error_rule(response: &mut Unfinished, context: &mut RequestContext<'_>) {
     let reply = context.scripted.as_mut().and_then(|scripted| error_rules::take(scripted, response.status()));
-    let Some((reply, status)) = reply else { return };
+    let Some((ErrorReply { reply, rules, .. }, status)) = reply else { return };
+    context.rules = rules.or(context.rules.take());
     let mut page = reply.into_response(None).map(ResponseBody::from);
     if let Some(status) = status.filter(|_| !page.status().is_redirection()) {
         *page.status_mut() = status;

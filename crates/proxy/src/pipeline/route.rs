@@ -18,7 +18,8 @@ use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::redirects::RedirectScope;
 
 pub use self::reserved::withhold_unrouted;
 use super::access::certificate::{self, CertificateFields};
@@ -62,7 +63,9 @@ pub fn select(
             return Ok(Selection::NeedsFilters(due));
         }
         removal?;
-        let selection = find(request, snapshot, context)?;
+        let selection = find(request, snapshot, context);
+        request.check_data()?;
+        let selection = selection?;
         if let (Some(all), Selection::Matched(matched)) = (&reservations, &selection) {
             reserved::finish(request, snapshot, all, &matched.route, context)?;
         }
@@ -155,6 +158,7 @@ fn find(
     }
     // Nothing that the host configures may be sent to a client that fails this check.
     let certificate = certificate.inspect_err(|_| {
+        omit_hsts(context.settings.settings.is_nginx(), &mut context.allows_hsts);
         matched.iter().for_each(|(host, route)| guests::bar(host, route, &mut context.scripted))
     })?;
     if let Some((host, route)) = matched.filter(|(_, route)| is_visitor && route.policy.cors.is_some())
@@ -176,7 +180,16 @@ fn find(
     closed::check_settings(context.settings, &route)?;
     // A rule with `ExternalAuth` redirects only the clients that the filter allows.
     if route.policy.auth_filters.is_none() {
-        redirects::follow(request, &route, context.scripted.as_deref())?;
+        let is_alias = || matches!(&route.action, RouteAction::Redirect(it) if !it.is_guard && it.location.scope() == RedirectScope::Scheme);
+        redirects::follow(request, &route, context.scripted.as_deref())
+            .inspect_err(|_| omit_hsts(route.policy.is_nginx && is_alias(), &mut context.allows_hsts))?;
     }
     Ok(Selection::Matched(Matched { route, certificate, service: None }))
+}
+
+/// ingress-nginx sends HSTS only from a location. From the redirect of a domain, it would bind all its subdomains.
+fn omit_hsts(is_omitted: bool, allows_hsts: &mut Option<bool>) {
+    if is_omitted {
+        *allows_hsts = Some(false);
+    }
 }

@@ -17,6 +17,7 @@ use portcullis_snapshot::hosts::Route;
 use super::accel::Redirected;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
+use super::respond::rules::ResponseRules;
 
 #[derive(Default)]
 pub struct Scripted {
@@ -64,6 +65,8 @@ pub struct ErrorReply {
     pub rule: ErrorRule,
     pub reply: Box<Refusal>,
     pub has_text: bool,
+    /// Set if the location has header rules.
+    pub rules: Option<Box<ResponseRules>>,
 }
 
 /// The results that a namespace finds if a rewrite of another one leads to it.

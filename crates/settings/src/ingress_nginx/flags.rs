@@ -55,7 +55,7 @@ pub(super) fn alias(flag: &str, value: &Raw) -> Option<Treatment> {
 const NGINX: &str = "it configures nginx internals";
 const METRICS: &str = "docs/metrics.md lists the metrics and their labels";
 const PASSTHROUGH: &str = "TLS passthrough needs no separate port";
-const GEOIP: &str = "it requires `use-geoip2`, which is not supported";
+const GEOIP: &str = "the gateway downloads no database: mount the files, see docs/geoip.md";
 const KUBECONFIG: &str = "set the API server and its CA in a kubeconfig file (`--kubeconfig`)";
 
 /// Sorted by name.
@@ -98,9 +98,8 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
     ("healthz-port", Value, NotNeeded("use the setting `admin-port`")),
     ("internal-logger-address", Value, NotNeeded(NGINX)),
     ("max-buckets", Value, NotNeeded("it requires `--bucket-factor`")),
-    ("maxmind-edition-ids", Value, NotNeeded(GEOIP)),
-    ("maxmind-license-key", Value, NotNeeded(GEOIP)),
-    ("maxmind-mirror", Value, NotNeeded(GEOIP)),
+    ("maxmind-license-key", Value, Unsupported("", GEOIP)),
+    ("maxmind-mirror", Value, Unsupported("", GEOIP)),
     ("maxmind-retries-count", Value, NotNeeded(GEOIP)),
     ("maxmind-retries-timeout", Value, NotNeeded(GEOIP)),
     ("monitor-max-batch-size", Value, NotNeeded(METRICS)),

@@ -66,32 +66,49 @@ fn treatment(snippet: &str) -> Treatment {
     Treatment::Unenforced(why.into())
 }
 
-/// Returns the definitions of variables and zones, and what becomes of the rest. The first `server` block that only redirects to
-/// HTTPS, as in the layout of ingress-nginx for AWS, becomes `redirect-port`.
-pub fn split_http_snippet(snippet: &str) -> (Vec<&str>, Vec<Treatment>) {
-    let (mut definitions, mut treatments, mut rest) = (Vec::new(), Vec::new(), String::new());
-    let (mut words, mut block, mut start, mut depth) = (Words(snippet), Vec::new(), 0, 0_usize);
-    while let Some(word) = words.next() {
-        block.push(word);
-        depth = (depth + usize::from(word == "{")).saturating_sub(usize::from(word == "}"));
-        if depth > 0 || !matches!(word, "}" | ";") {
-            continue;
+/// The directives of `http-snippet`, by what becomes of them.
+#[derive(Default)]
+pub struct HttpParts<'a> {
+    /// Of variables and zones.
+    pub definitions: Vec<&'a str>,
+    /// They have the same effect at the start of `server-snippet`.
+    pub inherited: String,
+    /// Of the rest. The first `server` block that only redirects to HTTPS, as in the layout of ingress-nginx for AWS,
+    /// becomes `redirect-port`.
+    pub treatments: Vec<Treatment>,
+}
+
+impl<'a> HttpParts<'a> {
+    pub fn of(snippet: &'a str) -> Self {
+        let (mut parts, mut rest) = (Self::default(), String::new());
+        let (mut words, mut block, mut start, mut depth) = (Words(snippet), Vec::new(), 0, 0_usize);
+        while let Some(word) = words.next() {
+            block.push(word);
+            depth = (depth + usize::from(word == "{")).saturating_sub(usize::from(word == "}"));
+            if depth > 0 || !matches!(word, "}" | ";") {
+                continue;
+            }
+            let end = snippet.len() - words.0.len();
+            let text = snippet.get(std::mem::replace(&mut start, end)..end).unwrap_or_default();
+            match block[..] {
+                ["map" | "geo" | "geoip2", .., "}"]
+                | ["limit_req_zone" | "limit_req_status", .., ";"]
+                | ["limit_req_dry_run", "on" | "off", ";"] => parts.definitions.push(text),
+                ["limit_req", .., ";"] => parts.inherited += text,
+                _ => match redirect(&block).filter(|_| parts.treatments.is_empty()) {
+                    Some((port, code)) => {
+                        let set = |key, value: u16| Treatment::SameAs(key, Raw::Text(value.to_string()));
+                        parts.treatments = vec![set("redirect-port", port), set("redirect-port-code", code)];
+                    }
+                    None => rest += text,
+                },
+            }
+            block.clear();
         }
-        let end = snippet.len() - words.0.len();
-        let text = snippet.get(std::mem::replace(&mut start, end)..end).unwrap_or_default();
-        if let ["map" | "geo", .., "}"] | ["limit_req_zone" | "limit_req_status", .., ";"] = block[..] {
-            definitions.push(text);
-        } else if let Some((port, code)) = redirect(&block).filter(|_| treatments.is_empty()) {
-            let set = |key, value: u16| Treatment::SameAs(key, Raw::Text(value.to_string()));
-            treatments = vec![set("redirect-port", port), set("redirect-port-code", code)];
-        } else {
-            rest += text;
-        }
-        block.clear();
+        rest += snippet.get(start..).unwrap_or_default();
+        parts.treatments.extend(Words(&rest).next().map(|_| treatment(&rest)));
+        parts
     }
-    rest += snippet.get(start..).unwrap_or_default();
-    treatments.extend(Words(&rest).next().map(|_| treatment(&rest)));
-    (definitions, treatments)
 }
 
 /// The port and the status code, if `block` is such a server.
@@ -264,14 +281,14 @@ mod tests {
             format!("listen 2443; if ( $http_x_forwarded_proto != 'https' ) {{ {answer} }}"),
         ] {
             let server = format!("# TLS ends earlier\nserver {{ {inside} }}");
-            assert_eq!(split_http_snippet(&server).1, port, "{inside}");
+            assert_eq!(HttpParts::of(&server).treatments, port, "{inside}");
             let beside = [&port[..], &[treatment("deny all; gzip on;")]].concat();
-            assert_eq!(split_http_snippet(&format!("deny all;\n{server} gzip on;")).1, beside);
+            assert_eq!(HttpParts::of(&format!("deny all;\n{server} gzip on;")).treatments, beside);
         }
         for inside in ["listen 2443 ssl;", "listen 1; listen 2;", "listen 2443; deny all;", "server_name a;"]
         {
             let server = format!("server {{ {inside} {answer} }}");
-            assert_eq!(split_http_snippet(&server).1, [treatment(&server)], "{inside}");
+            assert_eq!(HttpParts::of(&server).treatments, [treatment(&server)], "{inside}");
         }
     }
 
@@ -285,7 +302,7 @@ mod tests {
 
         #[test]
         fn never_panics(snippet in "[a-z\"'\\\\{};# \nü]{0,60}") {
-            let _ = (unsafe_to_ignore(&snippet), split_http_snippet(&snippet));
+            let _ = (unsafe_to_ignore(&snippet), HttpParts::of(&snippet));
         }
     }
 }

@@ -61,11 +61,11 @@ fn does_not_warn_about_default_values() {
 
 #[test]
 fn reports_unenforced_restrictions() {
-    for snippet in ["deny all;", "map $a $b { c d; } auth_request /a;", "limit_req zone=all;"] {
-        assert!(matches!(split_http_snippet(snippet).1[..], [Treatment::Unenforced(_)]), "{snippet}");
+    for snippet in ["deny all;", "map $a $b { c d; } auth_request /a;", "limit_conn all 1;"] {
+        assert!(matches!(HttpParts::of(snippet).treatments[..], [Treatment::Unenforced(_)]), "{snippet}");
     }
     assert!(matches!(key("modsecurity-snippet", &text("SecRuleEngine On")), Some(Treatment::Unenforced(_))));
-    assert!(matches!(split_http_snippet("add_header a b;").1[..], [Treatment::Unsupported(_)]));
+    assert!(matches!(HttpParts::of("add_header a b;").treatments[..], [Treatment::Unsupported(_)]));
 }
 
 #[test]

@@ -281,14 +281,14 @@ fn reads_config_maps_of_ingress_nginx() {
         ("disable-access-log", "true"),
         ("error-log-level", "notice"),
         ("allow-snippet-annotations", "true"),
-        ("use-geoip2", "true"),
+        ("ssl-early-data", "true"),
     ]);
     let settings = &loaded.settings;
     assert!(!settings.use_http2 && !settings.access_log);
     assert_eq!((settings.proxy_body_size, settings.keep_alive.as_secs()), (None, 30));
     insta::assert_snapshot!(notices(&loaded), @r"
+    Warning ssl-early-data: is not supported: early data is never accepted, because it can be replayed
     Info ssl-protocols: TLSv1 not supported and ignored; supported are TLSv1.2, TLSv1.3
-    Warning use-geoip2: is not supported: there is no GeoIP database
     ");
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
 
 use http::StatusCode;
 use ipnet::IpNet;
@@ -9,6 +11,7 @@ use portcullis_base::regex::{BoundedRegex, Bounds, Options};
 use portcullis_base::work;
 
 use super::directives::declarations::named_groups;
+use super::geoip::{DatabaseFile, NoData, RecordField};
 use super::locations::matches_path;
 use super::rate_rules::{self, Zone};
 use super::request_text::{RequestText, RequestValues, replace_variables, variable_names};
@@ -31,6 +34,11 @@ pub struct Definitions {
     zones: Vec<Zone>,
     /// `limit_req_status`.
     pub rate_status: Option<StatusCode>,
+    /// `limit_req_dry_run`.
+    pub is_dry_run: bool,
+    pub databases: Vec<Arc<DatabaseFile>>,
+    /// The variables that the snippets of the settings assign.
+    assigned: Vec<Box<str>>,
 }
 
 #[derive(Debug)]
@@ -45,6 +53,7 @@ enum Entries {
     Map(Map),
     /// With the lengths of their prefixes.
     Geo(HashMap<IpNet, RequestText>, BTreeSet<u8>),
+    Database(RecordField),
 }
 
 #[derive(Debug, Default)]
@@ -57,8 +66,16 @@ struct Map {
 
 impl Definitions {
     /// Also returns the names of the definitions that are not supported, each with the reason.
-    pub fn read(mut waiting: Vec<Directive>) -> (Self, Vec<(String, &'static str)>) {
-        let (mut all, mut refused) = (Self::default(), Vec::new());
+    pub fn read(
+        directives: Vec<Directive>,
+        mut assigned: Vec<Box<str>>,
+    ) -> (Self, Vec<(String, &'static str)>) {
+        let mut waiting: Vec<_> = directives.into_iter().flat_map(one_for_each_variable).collect();
+        // Through one of these, a definition could read itself, or one that is refused.
+        assigned.retain(|name| {
+            waiting.iter().all(|it| !variable(it).trim_start_matches('$').eq_ignore_ascii_case(name))
+        });
+        let (mut all, mut refused) = (Self { assigned, ..Self::default() }, Vec::new());
         let excess = waiting.split_off(waiting.len().min(MAX_DEFINITIONS));
         refused.extend(excess.iter().map(|it| (variable(it).into(), "there are more than 128 definitions")));
         let rates: Vec<_> = waiting.extract_if(.., |it| it.name.starts_with("limit_req")).collect();
@@ -85,6 +102,10 @@ impl Definitions {
 
     fn add_rate(&mut self, Directive { name, arguments, .. }: &Directive) -> Result<(), &'static str> {
         let first = arguments.first().map_or("", String::as_str);
+        if name == "limit_req_dry_run" {
+            self.is_dry_run = first.eq_ignore_ascii_case("on");
+            return Ok(());
+        }
         if name == "limit_req_status" {
             self.rate_status = Some(rate_rules::status(first).ok_or("it needs a status from 400 to 599")?);
             return Ok(());
@@ -112,6 +133,7 @@ impl Definitions {
             ("map", [source, _]) => self.map(source, entries),
             ("geo", [source, _]) => self.geo(source, entries),
             ("geo", [_]) => self.geo("$remote_addr", entries),
+            ("geoip2", [file, words @ .., _]) => self.geoip(file, words),
             _ => Err("it needs a source and a name"),
         }?;
         self.names.push(name);
@@ -120,8 +142,28 @@ impl Definitions {
     }
 
     fn text(&self, text: &str) -> Result<RequestText, &'static str> {
-        let text = RequestText::parse_in_snippet(text, &self.names).ok().filter(|text| !text.is_late());
-        text.ok_or("it may read only variables of the request, and those of `map` and `geo`")
+        let known = if text.contains('$') { [&self.names[..], &self.assigned].concat() } else { Vec::new() };
+        let text = RequestText::parse_in_snippet(text, &known).ok().filter(|text| !text.is_late());
+        text.ok_or(
+            "it may read only variables of the request, of definitions, and of snippets in the settings",
+        )
+    }
+
+    fn geoip(&mut self, file: &str, words: &[String]) -> Result<Table, &'static str> {
+        let option = |name| words.iter().find_map(|it| it.strip_prefix(name));
+        let source = self.text(option("source=").unwrap_or("$remote_addr"))?;
+        let default = RequestText::literal(option("default=").unwrap_or_default());
+        let steps: Vec<_> = words.iter().filter(|word| !word.contains('=')).cloned().collect();
+        if steps.is_empty() || steps.iter().any(|step| step.starts_with('$')) {
+            return Err("it needs the path of a value, such as `country iso_code`, and a semicolon");
+        }
+        let known = self.databases.iter().find(|it| it.path == Path::new(file)).cloned();
+        let file = known.unwrap_or_else(|| {
+            let file = Arc::new(DatabaseFile { path: file.into(), contents: None.into() });
+            self.databases.push(file.clone());
+            file
+        });
+        Ok(Table { source, default, entries: Entries::Database(RecordField { file, steps }) })
     }
 
     fn map(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
@@ -182,10 +224,31 @@ impl Defined for Definitions {
         let found = match &table.entries {
             Entries::Map(map) => map.find(&source, table.source.is_path()),
             Entries::Geo(networks, lengths) => longest(networks, lengths, &source).map(|it| (it, Vec::new())),
+            Entries::Database(field) => match field.find(&source) {
+                Ok(Some(value)) => return Some(value.into_bytes()),
+                Ok(None) => None,
+                Err(NoData) => {
+                    request.lacks_data.inspect(|it| it.set(true));
+                    None
+                }
+            },
         };
         let (value, groups) = found.unwrap_or((&table.default, Vec::new()));
         Some(value.with_variables(request).fill_groups(&groups).into_bytes())
     }
+}
+
+/// Turns each entry of a `geoip2` block into a directive with the file, its arguments and its variable.
+fn one_for_each_variable(directive: Directive) -> Vec<Directive> {
+    let ("geoip2", [file], Some(entries)) = (&*directive.name, &*directive.arguments, &directive.block)
+    else {
+        return vec![directive];
+    };
+    let split = |entry: &Directive| {
+        let arguments = [file].into_iter().chain(&entry.arguments).chain([&entry.name]).cloned().collect();
+        Directive { name: directive.name.clone(), arguments, block: None }
+    };
+    entries.iter().filter(|entry| entry.name != "auto_reload").map(split).collect()
 }
 
 /// With its `$`.

@@ -47,8 +47,6 @@ struct Scope<'a> {
     /// `None` in a setting.
     namespace: Option<&'a str>,
     dispensable: fn(&str) -> bool,
-    /// The outermost block, which has the named locations.
-    directives: &'a [Directive],
 }
 
 /// What all blocks of a snippet contribute to.
@@ -75,6 +73,8 @@ struct Reader<'a> {
     prefix: Option<&'a str>,
     scope: &'a Scope<'a>,
     findings: &'a mut Findings,
+    /// `limit_req_dry_run` of this block or an enclosing one.
+    is_dry_run: Option<bool>,
     /// The current directive failed because of a variable.
     lacks_variable: bool,
     /// The limit that a regular expression of the current directive exceeds.
@@ -94,15 +94,18 @@ pub(super) fn read(
     // A variable whose `set` is left out is unknown, so that no guard takes it for empty.
     let (snippet, findings) = loop {
         let variables = &[others, &declared.names].concat();
-        let scope =
-            Scope { root: context, variables, declared: &declared, namespace, dispensable, directives };
+        let scope = Scope { root: context, variables, declared: &declared, namespace, dispensable };
         let mut findings = Findings::default();
         let snippet = Reader::new(context, context, &scope, &mut findings).read(directives);
         if !declared.remove(&findings.unassigned) {
             break (snippet, findings);
         }
     };
-    let Findings { causes, gaps, left_out, services, zones, .. } = findings;
+    let Findings { mut causes, gaps, left_out, services, zones, .. } = findings;
+    let is_own = |name: &str| directives.iter().any(|it| it.name == "location" && it.arguments == [name]);
+    if snippet.missing_pages().any(is_own) {
+        causes.add(Cause::Directive { name: "error_page".into(), instead: hints::instead_of("error_page") });
+    }
     if !causes.listed.is_empty() {
         return Err(SnippetError::Unsupported(causes));
     }
@@ -130,10 +133,22 @@ fn swallowed_guard<'a>(arguments: &[&'a str]) -> Option<&'a str> {
 impl<'a> Reader<'a> {
     fn new(context: Context, outer: Context, scope: &'a Scope<'a>, findings: &'a mut Findings) -> Self {
         let snippet = Snippet::default();
-        Self { snippet, context, outer, prefix: None, scope, findings, lacks_variable: false, excess: None }
+        Self {
+            snippet,
+            context,
+            outer,
+            prefix: None,
+            scope,
+            findings,
+            is_dry_run: None,
+            lacks_variable: false,
+            excess: None,
+        }
     }
 
     fn read(mut self, directives: &[Directive]) -> Snippet {
+        let dry_run = directives.iter().find(|it| it.name == "limit_req_dry_run");
+        self.is_dry_run = dry_run.and_then(|it| units::switch(it.arguments.first()?)).or(self.is_dry_run);
         for Directive { name, arguments, block } in directives {
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             (self.lacks_variable, self.excess) = (false, None);
@@ -243,8 +258,10 @@ impl<'a> Reader<'a> {
     fn with_block(&mut self, name: &str, arguments: &[&str], block: &[Directive]) -> Option<()> {
         match (name, self.context) {
             ("if", _) => self.branch(arguments, block),
-            // It is read where `error_page` names it.
-            ("location", Context::Server) if matches!(arguments, [name] if name.starts_with('@')) => Some(()),
+            ("location", Context::Server) if matches!(arguments, [name] if name.starts_with('@')) => {
+                self.named_location(&arguments.concat(), block);
+                Some(())
+            }
             ("location", _) => self.location(arguments, block),
             ("limit_except", Context::Route | Context::Location) => self.limit_except(arguments, block),
             _ => None,
@@ -269,8 +286,9 @@ impl<'a> Reader<'a> {
 
     /// Reads a nested block.
     fn block(&mut self, directives: &[Directive], context: Context, prefix: Option<&str>) -> Snippet {
-        let outer = self.level();
-        Reader { prefix, ..Reader::new(context, outer, self.scope, self.findings) }.read(directives)
+        let (outer, is_dry_run) = (self.level(), self.is_dry_run);
+        Reader { prefix, is_dry_run, ..Reader::new(context, outer, self.scope, self.findings) }
+            .read(directives)
     }
 
     fn branch(&mut self, arguments: &[&str], block: &[Directive]) -> Option<()> {
@@ -323,10 +341,11 @@ impl<'a> Reader<'a> {
                 let rule =
                     RateRule::parse(arguments).filter(|_| self.snippet.rates.rules.len() < MAX_RATE_RULES)?;
                 self.findings.zones.insert(rule.zone.clone());
-                self.snippet.rates.rules.push(rule);
+                self.snippet.rates.rules.push(RateRule { is_dry_run: self.is_dry_run, ..rule });
             }
             ("limit_req_status", [status]) => self.snippet.rates.status = Some(rate_rules::status(status)?),
-            ("limit_req_log_level", [_]) | ("limit_req_dry_run", ["off"]) => {}
+            ("limit_req_dry_run", [on]) => _ = units::switch(on)?,
+            ("limit_req_log_level", [_]) => {}
             _ => return None,
         }
         Some(())

@@ -10,8 +10,15 @@ use super::Snippet;
 pub struct ErrorRule {
     pub statuses: Box<[StatusCode]>,
     pub status: PageStatus,
-    /// Has only statements, and ends with `return`.
-    pub page: Arc<Snippet>,
+    pub page: Page,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Page {
+    /// Has only a `return`.
+    Redirect(Arc<Snippet>),
+    /// With its `@`.
+    Named(Box<str>),
 }
 
 /// The status of a page with a text. A redirect always has its own.

@@ -28,11 +28,13 @@ pub struct RateRule {
     pub burst: u32,
     /// Those of them that do not wait.
     pub undelayed: u32,
+    /// An excess is only logged. No other snippet turns that on, except `http-snippet` if this is `None`.
+    pub is_dry_run: Option<bool>,
 }
 
 impl RateRule {
     pub(super) fn parse(arguments: &[&str]) -> Option<Self> {
-        let mut rule = Self { zone: "".into(), burst: 0, undelayed: 0 };
+        let mut rule = Self { zone: "".into(), burst: 0, undelayed: 0, is_dry_run: None };
         for argument in arguments {
             match argument.split_once('=') {
                 Some(("zone", name)) => rule.zone = name.into(),

@@ -207,6 +207,10 @@ impl RequestText {
         self.0.iter().any(|piece| matches!(piece, Piece::Variable(Variable::Response(_))))
     }
 
+    pub fn has_groups(&self) -> bool {
+        self.0.iter().any(|piece| matches!(piece, Piece::Variable(Variable::Group(_))))
+    }
+
     /// Whether it is `$uri` alone.
     pub fn is_path(&self) -> bool {
         matches!(&*self.0, [Piece::Variable(Variable::Path)])
@@ -291,6 +295,7 @@ mod tests {
             assigned: None,
             of_owner: None,
             definitions: None,
+            lacks_data: None,
             connection: None,
             route: None,
             response: None,

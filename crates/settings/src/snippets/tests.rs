@@ -39,6 +39,7 @@ fn outcome(snippet: &str) -> (String, Option<String>) {
         has_underscores: false,
         assigned: None,
         definitions: None,
+        lacks_data: None,
         of_owner: None,
         connection: None,
         route: None,

@@ -1,6 +1,7 @@
 //! The variables of nginx, and how they read a request.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::io::Write;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -93,7 +94,7 @@ pub(super) enum Variable {
     Group(usize),
 }
 
-/// The variables of `map` and `geo`.
+/// The variables of `http-snippet` and `use-geoip2`.
 pub trait Defined {
     /// `None` if the variable is not defined.
     fn value(&self, name: &str, request: &RequestValues<'_>) -> Option<Vec<u8>>;
@@ -121,6 +122,8 @@ pub struct RequestValues<'a> {
     pub of_owner: Option<&'a OwnerVariables>,
     /// For the variables that no snippet has assigned.
     pub definitions: Option<&'a dyn Defined>,
+    /// Is set if a definition is read while its database is missing.
+    pub lacks_data: Option<&'a Cell<bool>>,
     pub connection: Option<&'a dyn Facts<ConnectionFact>>,
     pub route: Option<&'a dyn Facts<RouteFact>>,
     pub response: Option<&'a ResponseValues<'a>>,
@@ -154,7 +157,7 @@ impl<'a> RequestValues<'a> {
 }
 
 /// What the snippet of a host has assigned, while the request is on a route of another namespace.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct OwnerVariables {
     pub assigned: Assigned,
     /// The snippets that both namespaces have, such as those of the settings.

@@ -121,6 +121,11 @@ pub const TEXT: Reader<RequestText> = Reader {
     read: |value| Ok(RequestText::parse_with_own(value.text, value.variables)?),
 };
 
+pub const TEXT_WITH_GROUPS: Reader<RequestText> = Reader {
+    expects: "text, with variables such as `$request_uri` or `$http_NAME`, or `$1` to `$9` for groups of the path",
+    read: |value| Ok(RequestText::parse_in_snippet(value.text, value.variables)?),
+};
+
 /// `compile` reports invalid names and closes the routes.
 pub const ROUTE_SECRET: Reader<Result<ObjectName, SecretNameError>> = Reader {
     expects: "the name of a Secret in the namespace of the Ingress, or `NAMESPACE/NAME` with the setting \

@@ -5,7 +5,7 @@ use portcullis_settings::field::Unit;
 use portcullis_settings::value::Scalar;
 use portcullis_snapshot::affinity::{AffinityMode, SameSite};
 
-use super::readers::{SWITCH, TEXT, cookie_domain, cookie_path, count, token, whole};
+use super::readers::{SWITCH, TEXT_WITH_GROUPS, cookie_domain, cookie_path, count, token, whole};
 use super::row::{Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
 
 const SIZE: Reader<usize> = Reader { expects: "a whole number from 1", read: |value| count(value.text) };
@@ -61,7 +61,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Sends requests with the same value to the same endpoint. If an endpoint is added or removed, as few requests
     /// as possible move to another one. `affinity` takes precedence. With the controller class of ingress-nginx, a
     /// value has [the same endpoint as there](migrating-from-ingress-nginx.md#sessions).
-    "upstream-hash-by": TEXT => |stated, key| stated.sessions.hash_by = Some(key),
+    "upstream-hash-by": TEXT_WITH_GROUPS => |stated, key| stated.sessions.hash_by = Some(key),
         Ignored, "round robin", "$http_x_tenant";
     /// Maps each value of `upstream-hash-by` to several endpoints, and selects one of them at random.
     "upstream-hash-by-subset": SWITCH => |stated, on| stated.sessions.has_subsets = on,

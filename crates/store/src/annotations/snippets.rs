@@ -101,6 +101,7 @@ fn note(annotation: &'static str, (snippet, owner): &Owned, stated: &mut Stated)
         is_foreign: service.namespace != owner.namespace,
     };
     stated.route.zones.extend(snippet.zones.iter().map(|zone| (annotation, zone.clone())));
+    stated.route.pages.extend(snippet.missing_pages().map(|name| (annotation, name.into())));
     stated.route.passed.extend(snippet.services.iter().map(passed));
 }
 

@@ -49,7 +49,10 @@ pub struct Stated {
 
 impl Stated {
     /// Returns the role of the object and its effects on routes and hosts. `hosts` are those in its rules.
-    pub fn finish(self, hosts: &[&HostPattern]) -> (Role, Effects, HostEffects) {
+    pub fn finish(mut self, hosts: &[&HostPattern]) -> (Role, Effects, HostEffects) {
+        self.route
+            .pages
+            .retain(|(_, name)| self.host.snippet.as_ref().is_none_or(|it| it.page(name).is_none()));
         let effects = Effects {
             redirect: self.redirects.of_all(),
             response: self.response.finish(),

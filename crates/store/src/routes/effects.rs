@@ -78,6 +78,8 @@ pub struct Effects {
     pub passed: Vec<PassedService>,
     /// The zones that its snippets name, each with the annotation.
     pub zones: Vec<(&'static str, Box<str>)>,
+    /// The named locations that they expect in the setting `server-snippet`.
+    pub pages: Vec<(&'static str, Box<str>)>,
     pub cors: Option<Arc<Cors>>,
     pub affinity: Option<Arc<Affinity>>,
     pub hash_by: Option<Arc<Hashing>>,

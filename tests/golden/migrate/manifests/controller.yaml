@@ -11,5 +11,5 @@ spec:
 apiVersion: v1
 kind: ConfigMap
 metadata: { name: controller, namespace: edge }
-data: { block-cidrs: 192.0.2.0/24, use-geoip2: "true", server-name-hash-bucket-size: "128",
+data: { block-cidrs: 192.0.2.0/24, ssl-early-data: "true", server-name-hash-bucket-size: "128",
         use-forwarded-headers: "true", proxy-real-ip-cidr: 10.0.0.0/8 }

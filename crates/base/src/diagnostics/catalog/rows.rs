@@ -175,6 +175,8 @@ topics! {
         ClientCaExpired: "Certificates in `ca.crt` for clients are expired or not yet valid.", "Replace them.";
         ClientCaMissing: "Client certificates cannot be verified without a CA.",
             "Set `auth-tls-secret` to a Secret with `ca.crt`.";
+        GeoDatabaseUnusable: "A MaxMind database is missing, damaged or too large.",
+            "Provide the [file](geoip.md), or raise the memory limit.";
         GuardOutranked: "Another route, a rewrite, a `location` or TLS passthrough serves the requests without this access rule.",
             "Give that the same rule, or change its path or host.";
         InvalidClientCa: "The CA for client certificates is invalid.", "Correct `ca.crt` and `ca.crl`.";

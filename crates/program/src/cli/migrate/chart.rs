@@ -55,7 +55,7 @@ fn defaults() -> Value {
 const FOREIGN_PROGRAMS: [&str; 7] = ["ash", "bash", "dumb-init", "nginx", "sh", "sleep", "wait-shutdown"];
 
 /// Starts of flags and keys that are not copied: the chart sets them, or they contain a secret and have no effect.
-const NOT_COPIED: [&str; 14] = [
+const NOT_COPIED: [&str; 16] = [
     "configmap",
     "controller-class",
     "election-id",
@@ -63,7 +63,9 @@ const NOT_COPIED: [&str; 14] = [
     "http-port",
     "https-port",
     "ingress-class",
-    "maxmind-",
+    "maxmind-license-key",
+    "maxmind-mirror",
+    "maxmind-retries-",
     "publish-",
     "ssl-session-ticket-key",
     "tcp-services-configmap",

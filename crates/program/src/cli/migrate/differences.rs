@@ -60,8 +60,7 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         reason: "CorsByGateway",
         subject: "enable-cors",
         message: "The gateway answers real preflight requests only and forwards this one; ingress-nginx answers every \
-                  OPTIONS request. CORS header fields of the backend are removed. Only a preflight response has \
-                  the allowed methods and fields.",
+                  OPTIONS request. CORS header fields of the backend are removed.",
         request: conditions::cors_by_gateway,
     },
     Difference {
@@ -79,9 +78,9 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
     },
     Difference {
         reason: "SessionStartsAgain",
-        subject: "subsets, a rewritten path as hash, or conflicting sessions",
-        message: "A user can get another endpoint than in ingress-nginx: subsets differ, $uri is hashed before \
-                  rewrite-target, and each Ingress keeps its own cookie name and hashed value for a Service port.",
+        subject: "subsets, or conflicting sessions",
+        message: "A user can get another endpoint than in ingress-nginx: subsets differ, and \
+                  each Ingress keeps its own cookie name and hashed value for a Service port.",
         request: conditions::session_starts_again,
     },
     Difference {
@@ -355,8 +354,9 @@ pub(super) const GENERAL: &[General] = &[
     General {
         reason: "CanonicalPath",
         request: "/a/../b",
-        message: "Unless the host has only a plain route for /, the backend gets the path without dot segments. A \
-                  rewrite keeps %2F. ingress-nginx always forwards dot segments, and a rewrite decodes %2F. It also matches rules against the decoded path; here, a \
+        message: "Unless the host has only a plain route for /, the backend gets the path without dot segments, and \
+                  on a host with access rules, a rewritten path starts with one slash. ingress-nginx forwards both \
+                  as they are. It also matches rules against the decoded path; here, a \
                   request gets 400 if that, the path without ;parameters, or a rewrite to the same Service would \
                   avoid access rules.",
     },
@@ -482,8 +482,8 @@ pub(super) const GENERAL: &[General] = &[
         request: "a request that describes its client",
         message: "The backend gets one scheme, http or https, and the port in the URL of the client. It gets no Forwarded, \
                   ssl-client-* or X-Forwarded-Client-Cert of the client, no X-Forwarded-For-Proxy-Protocol, and a new \
-                  X-Request-ID in place of one with unusual characters. X-Original-Forwarded-For is always \
-                  X-Forwarded-For. ingress-nginx forwards what it gets, with its own port.",
+                  X-Request-ID in place of one with unusual characters. \
+                  ingress-nginx forwards what it gets, with its own port.",
     },
     General {
         reason: "ServedDuringChanges",
@@ -494,8 +494,8 @@ pub(super) const GENERAL: &[General] = &[
     General {
         reason: "OwnResponseFields",
         request: "TRACE, or a development host over HTTPS",
-        message: "The 405 has Allow. Names such as localhost and *.test get no HSTS, and the redirect of \
-                  from-to-www-redirect does. ingress-nginx does the opposite.",
+        message: "The 405 has Allow. Names such as localhost and *.test get no HSTS. \
+                  ingress-nginx does the opposite.",
     },
     General {
         reason: "LowerCaseNames",

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use portcullis_net::subscriber::network_of;
-use portcullis_settings::snippets::rate_rules::RateRules;
+use portcullis_settings::snippets::rate_rules::{RateRule, RateRules};
 use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::limits::Rate;
@@ -54,12 +54,15 @@ pub async fn admit(
     let values = RequestValues { client: network_of(values.client), ..values };
     let of_owner = scripted.of_owner.as_ref().map(|(variables, _)| variables);
     let (mut counted, mut delay) = (Vec::new(), Duration::ZERO);
-    for (rule, is_of_host) in
-        blocks.flat_map(|(rates, is_host)| rates.rules.iter().rev().map(move |it| (it, is_host)))
-    {
+    let rules = blocks.flat_map(|(rates, is_host)| rates.rules.iter().rev().map(move |it| (it, is_host)));
+    let is_dry = |rule: &RateRule| rule.is_dry_run.unwrap_or(definitions.is_some_and(|it| it.is_dry_run));
+    for (rule, is_of_host) in rules.clone() {
         // The zone of a rule that is still in use can be gone from the settings.
         let zone = definitions.and_then(|it| it.zone(&rule.zone)).ok_or_else(refusal)?;
-        if counted.contains(&&zone.name) {
+        let is_dry_run = is_dry(rule);
+        // A dry run must not stand in for a rule that is enforced.
+        let is_enforced = |it: &RateRule| it.zone == rule.zone && !is_dry(it);
+        if counted.contains(&&zone.name) || is_dry_run && rules.clone().any(|(it, _)| is_enforced(it)) {
             continue;
         }
         counted.push(&zone.name);
@@ -70,9 +73,16 @@ pub async fn admit(
         }
         let times = |requests: u32| zone.interval.saturating_mul(requests.into());
         let rate = Rate { interval: zone.interval, burst: times(rule.burst) };
-        let early =
-            limiter.charge_zone(&zone.name, &key, rate, context.record.started()).ok_or_else(refusal)?;
-        delay = delay.max(early.saturating_sub(Duration::from_nanos(times(rule.undelayed))));
+        match limiter.charge_zone(&zone.name, &key, rate, context.record.started()) {
+            None if is_dry_run => {
+                tracing::warn!(zone = &*zone.name, "limit_req would refuse a request (dry run)")
+            }
+            None => return Err(refusal()),
+            Some(_) if is_dry_run => {}
+            Some(early) => {
+                delay = delay.max(early.saturating_sub(Duration::from_nanos(times(rule.undelayed))))
+            }
+        }
     }
     if !delay.is_zero() {
         let _place = limiter.wait().ok_or_else(refusal)?;

@@ -6,6 +6,7 @@ use http::header::SET_COOKIE;
 use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::Fields;
 use portcullis_settings::choices::LoadBalance;
+use portcullis_settings::snippets::variables::{Assigned, RequestValues, decoded_path};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::clusters::{Cluster, hash, ring};
 use portcullis_snapshot::fixed_response::FixedResponse;
@@ -15,6 +16,7 @@ use portcullis_telemetry::reasons::Reason;
 use super::affinity::Session;
 use super::balancing::ByLoad;
 use super::canary;
+use super::rewrite::Rewritten;
 use crate::exchange::record::Record;
 use crate::pipeline::access::may_seek_approval;
 use crate::pipeline::receive::request::ClientRequest;
@@ -90,7 +92,9 @@ impl Destination {
         self.session =
             affinity.map(|it| Box::new(new_session(request.headers(), it, visitor.is_https(), is_split)));
         self.hash = policy.hash_by.as_ref().or_else(|| shared?.hash_by.as_ref()).map(|hashing| {
+            let assigned = self.after_rewrite(request, scripted, hashing.key.has_groups());
             let values = scripted::values(scripted, request, Some(&self.route));
+            let values = RequestValues { assigned: assigned.as_ref().or(values.assigned), ..values };
             Box::new(match hashing.subset {
                 1 if policy.is_nginx => RequestHash::OnRing(ring::point(&hashing.key.fill_for_hash(&values))),
                 subset => RequestHash::Ranked { key: hash(&[&hashing.key.fill(&values)]), subset },
@@ -99,6 +103,25 @@ impl Destination {
         let is_default = policy.balance == visitor.settings.settings.load_balance;
         self.by_load =
             ByLoad::new(shared.and_then(|it| it.balance).filter(|_| is_default).unwrap_or(policy.balance));
+    }
+
+    /// The variables for a hash, if the rule changes them: its groups, and as in ingress-nginx the rewritten target.
+    fn after_rewrite(
+        &self,
+        request: &ClientRequest<'_>,
+        scripted: Option<&Scripted>,
+        reads_groups: bool,
+    ) -> Option<Assigned> {
+        let rewrite = self.route.rewrite.as_ref().filter(|_| reads_groups || self.route.policy.is_nginx)?;
+        let mut assigned = scripted.map(|it| it.assigned.clone()).unwrap_or_default();
+        let path = scripted.map_or(request.path(), |it| it.path(request));
+        if let Some(groups) = rewrite.pattern.as_ref().and_then(|it| it.regex()?.groups(&decoded_path(path)))
+        {
+            assigned.groups = groups;
+        }
+        let rewritten = Rewritten::new(request, &self.route, scripted).ok().and_then(|it| it.target);
+        assigned.target = rewritten.map(|it| it.to_string()).or(assigned.target);
+        Some(assigned)
     }
 
     /// `None` selects endpoints by round robin.

@@ -4,7 +4,7 @@ use http::header::HOST;
 use http::{HeaderValue, StatusCode, Uri};
 use portcullis_base::message::Request;
 use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::rewrites::RewriteError;
+use portcullis_snapshot::rewrites::{RewriteError, Spelling};
 use portcullis_telemetry::reasons::Reason;
 
 use super::destination::Destination;
@@ -44,10 +44,15 @@ pub fn plan(
     if let Some(passed) = scripted.as_mut().and_then(|scripted| scripted.passed_target.take()) {
         (rewritten.target, written) = Some(passed).unzip();
     }
-    if let Some(target) = &rewritten.target {
+    if let Some(target) = &mut rewritten.target {
         let written = || written.or_else(|| written_path(route, scripted.as_deref()));
         let worker = &request.visitor().connection.pipeline.worker;
         worker.with_snapshot(|snapshot| {
+            // A backend can take the first segment after `//` for an authority, and the rest for a guarded path.
+            if target.path().starts_with("//") && readings::has_guards(request, snapshot) {
+                *target =
+                    format!("/{}", target.to_string().trim_start_matches('/')).parse().unwrap_or_default();
+            }
             readings::check_rewritten(request, snapshot, route, &cluster.key.service, target.path(), written)
         })?;
     }
@@ -62,7 +67,7 @@ fn written_path(route: &Route, scripted: Option<&Scripted>) -> Option<String> {
 }
 
 impl Rewritten {
-    fn new(
+    pub fn new(
         request: &ClientRequest<'_>,
         route: &Route,
         scripted: Option<&Scripted>,
@@ -76,8 +81,10 @@ impl Rewritten {
             |path: &str| query.map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
         let too_long = || refusal(RewriteError::TooLong);
         let mut rewritten = Self::default();
-        if by_snippet.is_some() {
-            let target = Uri::try_from(with_query(path));
+        let spelling = Spelling::of(route.policy.is_nginx);
+        if let Some((_, target)) = by_snippet {
+            let written = spelling.apply(target.split('?').next().unwrap_or(path));
+            let target = Uri::try_from(with_query(&written.map_err(|error| refusal(error.into()))?));
             rewritten.target =
                 Some(target.map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?);
         }
@@ -91,7 +98,10 @@ impl Rewritten {
                 Some(with_query(&change.apply(as_sent)))
             }
             (None, Some(target)) => Some(
-                target.for_request(|| values().in_rewrite_phase()).fill(&captures, query).map_err(refusal)?,
+                target
+                    .for_request(|| values().in_rewrite_phase())
+                    .fill_as(spelling, &captures, query)
+                    .map_err(refusal)?,
             ),
             (None, None) => None,
         };

@@ -3,6 +3,7 @@
 mod facts;
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::sync::Arc;
 
 use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, UPGRADE};
@@ -17,6 +18,7 @@ use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
 use portcullis_settings::snippets::variables::{Inherited, OwnerVariables};
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::redirects::RequestedUrl;
+use portcullis_telemetry::reasons::Reason;
 
 use super::target::{CanonicalPath, authority_text, port, set_target};
 use super::visitor::Visitor;
@@ -25,6 +27,7 @@ use crate::exchange::headers::request_id;
 use crate::exchange::original_target::OriginalTarget;
 use crate::exchange::own_cookies;
 use crate::pipeline::fields::{self, OutgoingFields};
+use crate::pipeline::refusal::Refusal;
 
 /// Everything that access rules and variables may read. Until it is admitted, only the stage `route` and the access
 /// rules themselves change it.
@@ -33,6 +36,8 @@ pub struct ClientRequest<'a> {
     visitor: Visitor<'a>,
     host: Option<Cow<'a, str>>,
     path: CanonicalPath,
+    /// A variable was read whose database is missing.
+    lacks_data: Cell<bool>,
 }
 
 impl<'a> ClientRequest<'a> {
@@ -42,7 +47,7 @@ impl<'a> ClientRequest<'a> {
         host: Option<Cow<'a, str>>,
         path: CanonicalPath,
     ) -> Self {
-        Self { head, visitor, host, path }
+        Self { head, visitor, host, path, lacks_data: Cell::new(false) }
     }
 
     pub fn head(&self) -> &Request<RequestBody> {
@@ -106,12 +111,25 @@ impl<'a> ClientRequest<'a> {
             assigned: None,
             of_owner: None,
             definitions: self.visitor.settings.settings.http_snippet.definitions().map(|it| it as _),
+            lacks_data: Some(&self.lacks_data),
             connection: Some(self),
             route: None,
             response: None,
             inherited: None,
             is_rewrite_phase: false,
         }
+    }
+
+    /// Fails if the decisions so far have read a variable without its database.
+    #[inline]
+    pub fn check_data(&self) -> Result<(), Box<Refusal>> {
+        if self.lacks_data.get() {
+            return Err(Refusal::new(
+                Reason::GeoDatabaseMissing,
+                "the route is closed: a GeoIP database is missing",
+            ));
+        }
+        Ok(())
     }
 
     /// Set if a backend of `namespace` has redirected to this request.

@@ -6,13 +6,14 @@ pub mod encoder;
 use std::borrow::Cow;
 
 use http::header::{
-    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, VARY,
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, USER_AGENT, VARY,
 };
 use http::{HeaderValue, StatusCode, Version};
 use portcullis_base::fields::Fields;
 use portcullis_base::message::{Request, Response};
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::body_rules::BodyRules;
+use portcullis_settings::user_agents::UserAgents;
 
 use self::encoder::BodyEncoder;
 use crate::exchange::budgets::shares::Share;
@@ -42,6 +43,7 @@ impl Coding {
 
 pub struct Compression {
     codings: Vec<EnabledCoding>,
+    without_gzip: Option<UserAgents>,
 }
 
 struct EnabledCoding {
@@ -65,7 +67,7 @@ impl Compression {
             is_on.then(|| EnabledCoding { coding, level, min_length, types: types.clone() })
         });
         let codings: Vec<_> = codings.collect();
-        (!codings.is_empty()).then_some(Self { codings })
+        (!codings.is_empty()).then_some(Self { codings, without_gzip: settings.gzip_disable.clone() })
     }
 
     /// With the `gzip` directives of `blocks`, which start with the outermost one. `None` if they have none.
@@ -90,7 +92,7 @@ impl Compression {
             min_length: min_length.unwrap_or(usual.min_length),
             types: types.map_or(usual.types, <[String]>::to_vec),
         }));
-        Some(Self { codings })
+        Some(Self { codings, without_gzip: settings.gzip_disable.clone() })
     }
 
     /// Returns the best coding that the client accepts.
@@ -99,7 +101,13 @@ impl Compression {
         if request.version() < Version::HTTP_11 {
             return None;
         }
-        accepted::best(request.headers(), self.codings.iter().map(|enabled| enabled.coding))
+        let agent = || request.headers().get(USER_AGENT);
+        let is_excluded = self
+            .without_gzip
+            .as_ref()
+            .is_some_and(|it| agent().is_some_and(|agent| it.pattern.is_match(agent.as_bytes())));
+        let codings = self.codings.iter().map(|enabled| enabled.coding);
+        accepted::best(request.headers(), codings.filter(|coding| !is_excluded || *coding != Coding::Gzip))
     }
 
     /// Updates the response headers and returns the encoder for the body. `length` is the length of the body, if

@@ -18,6 +18,7 @@ use crate::pipeline::refusal::Refusal;
 pub struct CrossOrigin {
     cors: Arc<Cors>,
     origin: Option<HeaderValue>,
+    is_nginx: bool,
 }
 
 impl CrossOrigin {
@@ -37,10 +38,13 @@ impl CrossOrigin {
             *response.headers_mut() = cors.preflight(headers);
             return Err(Refusal::ready(response, Reason::Preflight));
         }
-        Ok(Some(Self { cors: cors.clone(), origin }))
+        Ok(Some(Self { cors: cors.clone(), origin, is_nginx: route.policy.is_nginx }))
     }
 
     pub fn mark(&self, headers: &mut Fields) {
         self.cors.mark(headers, self.origin.as_ref().map(AsValue::as_value));
+        if self.is_nginx {
+            self.cors.describe(headers);
+        }
     }
 }

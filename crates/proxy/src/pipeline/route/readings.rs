@@ -109,7 +109,7 @@ pub fn is_root_open(request: &ClientRequest<'_>, snapshot: &Snapshot, host: &Hos
     matches!(root, Rehearsal::Routed(.., Requirement::Nothing)) && !root.is_blocked() && !has_filter
 }
 
-fn has_guards(request: &ClientRequest<'_>, snapshot: &Snapshot) -> bool {
+pub fn has_guards(request: &ClientRequest<'_>, snapshot: &Snapshot) -> bool {
     let mut hosts = snapshot.hosts_for(request.visitor().connection.site, request.host());
     hosts.any(|host| host.guard_index.has_guards)
 }

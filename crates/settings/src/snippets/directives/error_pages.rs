@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use http::StatusCode;
 
-use super::Reader;
-use crate::snippets::error_rules::{ErrorRule, PageStatus};
-use crate::snippets::script::{Reply, Statement};
+use super::{Findings, Reader};
+use crate::snippets::error_rules::{ErrorRule, Page, PageStatus};
+use crate::snippets::header_rules::HeaderRules;
+use crate::snippets::script::{Reply, RewriteFlag, Statement};
+use crate::snippets::syntax::Directive;
 use crate::snippets::{Context, Snippet};
 
-/// Each one runs for every request, and reads its location again.
+/// Each one runs for every request.
 const MAX_RULES: usize = 16;
 
 impl Reader<'_> {
@@ -28,22 +30,33 @@ impl Reader<'_> {
         let statuses: Box<[_]> = statuses.iter().map(error).collect::<Option<_>>()?;
         (!statuses.is_empty() && self.snippet.error_rules.len() < MAX_RULES).then_some(())?;
         let rule = if target.starts_with('@') {
-            ErrorRule { statuses, status, page: self.named_location(target)? }
+            ErrorRule { statuses, status, page: Page::Named((*target).into()) }
         } else {
-            ErrorRule { statuses, status: PageStatus::OfPage, page: self.redirect(target, status)? }
+            ErrorRule {
+                statuses,
+                status: PageStatus::OfPage,
+                page: Page::Redirect(self.redirect(target, status)?),
+            }
         };
         self.snippet.error_rules.push(rule);
         Some(())
     }
 
-    /// `None` unless it responds by itself.
-    fn named_location(&mut self, name: &str) -> Option<Arc<Snippet>> {
-        let mut all = self.scope.directives.iter();
-        let location = all.find(|it| it.name == "location" && it.arguments == [name])?;
-        let block = self.block(location.block.as_ref()?, Context::Location, None);
-        let rest = Snippet { statements: Vec::new(), media_type: None, ..block.clone() };
-        let responds = matches!(block.statements.last(), Some(Statement::Return(_)));
-        (responds && rest == Snippet::default()).then(|| block.into())
+    /// Keeps a location that responds by itself. Others are only a fault where `error_page` names them.
+    pub(super) fn named_location(&mut self, name: &str, directives: &[Directive]) {
+        let mut findings = Findings::default();
+        let block = Reader::new(Context::Location, self.context, self.scope, &mut findings).read(directives);
+        let headers = HeaderRules { response: Vec::new(), ..block.headers.clone() };
+        let rest = Snippet { statements: Vec::new(), media_type: None, headers, ..block.clone() };
+        let responds = match block.statements.last() {
+            Some(Statement::Rewrite(rewrite)) => matches!(rewrite.then, RewriteFlag::Redirect(_)),
+            last => matches!(last, Some(Statement::Return(_))),
+        };
+        if responds && rest == Snippet::default() && findings.causes.listed.is_empty() {
+            self.findings.left_out.append(&mut findings.left_out);
+            self.findings.unassigned.append(&mut findings.unassigned);
+            self.snippet.pages.push((name.into(), block.into()));
+        }
     }
 
     fn redirect(&mut self, url: &str, status: PageStatus) -> Option<Arc<Snippet>> {

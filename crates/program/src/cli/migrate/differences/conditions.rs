@@ -124,10 +124,7 @@ pub fn canary_balanced_like_main(case: &Case<'_>) -> Option<String> {
 
 pub fn session_starts_again(case: &Case<'_>) -> Option<String> {
     let own = &case.set.effects;
-    let hashes_path =
-        case.annotation("upstream-hash-by").is_some_and(|it| it.contains("$uri") || it.contains("${uri"));
-    let is_unlike =
-        own.hash_by.as_ref().is_some_and(|it| it.subset > 1) || hashes_path && own.rewriting.target.is_some();
+    let is_unlike = own.hash_by.as_ref().is_some_and(|it| it.subset > 1);
     let conflicts = |other: &Arc<RouteSet>| {
         let cookies = own.affinity.as_ref().zip(other.effects.affinity.as_ref());
         let hashes = own.hash_by.as_ref().zip(other.effects.hash_by.as_ref());

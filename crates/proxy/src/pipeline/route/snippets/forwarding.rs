@@ -15,6 +15,7 @@ use portcullis_settings::snippets::request_text::RequestText;
 use portcullis_settings::snippets::variables::decoded_path;
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::paths::respelled::respelled_path;
 
 use super::{locations, statements};
 use crate::pipeline::fields;
@@ -149,7 +150,12 @@ fn target(
     }
     let target = if target.starts_with('?') { format!("/{target}") } else { target };
     let query = target.find('?').and_then(|at| target.get(at..)).unwrap_or_default();
-    let target = Uri::try_from(statements::canonical(&target)? + query);
+    let mut path = statements::canonical(&target)?;
+    if route.policy.is_nginx && matches!(pass.target, PassedTarget::Prefix { .. }) {
+        let written = respelled_path(target.split('?').next().unwrap_or_default());
+        path = written.map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?;
+    }
+    let target = Uri::try_from(path + query);
     target
         .map(|target| Some((target, written)))
         .map_err(|_| Refusal::bad_request("the rewritten path is malformed"))

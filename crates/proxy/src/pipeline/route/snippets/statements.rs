@@ -51,11 +51,12 @@ pub fn run(
             // As in nginx, the type of a response with `X-Accel-Redirect` precedes `default_type`.
             let of_backend = inherited.and_then(|it| it.sent.get(CONTENT_TYPE)?.to_str().ok());
             let of_host = || scripted.host.as_ref()?.media_type.as_deref();
+            let of_settings = request.visitor().settings.settings.default_type.as_deref();
             return Err(reply(
                 request,
                 status,
                 text,
-                of_backend.or(block.media_type.as_deref()).or_else(of_host),
+                of_backend.or(block.media_type.as_deref()).or_else(of_host).or(of_settings),
             ));
         }
     };

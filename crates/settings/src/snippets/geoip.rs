@@ -1,0 +1,151 @@
+//! `geoip2` blocks: variables that are looked up in a MaxMind database.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
+use maxminddb::{MaxMindDbError, PathElement, Reader};
+use portcullis_base::work;
+use serde::Deserialize;
+
+use super::syntax::Directive;
+
+/// Work units.
+const LOOKUP_COST: usize = 5000;
+
+/// The contents of a file.
+pub struct Database(Reader<Vec<u8>>);
+
+/// A file that definitions read. Settings read no file, so the program fills in its contents, and replaces them.
+#[derive(Debug)]
+pub struct DatabaseFile {
+    pub path: PathBuf,
+    pub contents: ArcSwapOption<Database>,
+}
+
+/// A value in the record of an address.
+#[derive(Debug)]
+pub(super) struct RecordField {
+    pub file: Arc<DatabaseFile>,
+    /// Keys of maps, and positions in arrays.
+    pub steps: Vec<String>,
+}
+
+/// The database is missing or damaged.
+pub(super) struct NoData;
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Scalar<'a> {
+    Text(&'a str),
+    Switch(bool),
+    Unsigned(u64),
+    Signed(i64),
+    Real(f64),
+    Other(serde::de::IgnoredAny),
+}
+
+impl Database {
+    pub fn parse(bytes: Vec<u8>) -> Result<Self, MaxMindDbError> {
+        Reader::from_source(bytes).map(Self)
+    }
+}
+
+impl std::fmt::Debug for Database {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0.metadata().database_type)
+    }
+}
+
+impl RecordField {
+    /// Written as nginx does. `None` if the address has no such value.
+    pub fn find(&self, address: &str) -> Result<Option<String>, NoData> {
+        let contents = self.file.contents.load();
+        let Database(reader) = contents.as_deref().ok_or(NoData)?;
+        let address = address.parse().ok().map(|it: IpAddr| it.to_canonical());
+        let is_covered = |it: &IpAddr| it.is_ipv4() || reader.metadata().ip_version == 6;
+        let Some(address) = address.filter(|it| is_covered(it) && work::spend(LOOKUP_COST)) else {
+            return Ok(None);
+        };
+        let steps = self.steps.iter().map(|it| it.parse().map_or(PathElement::Key(it), PathElement::Index));
+        let record = reader.lookup(address).map_err(|_| NoData)?;
+        Ok(match record.decode_path(&Vec::from_iter(steps)).map_err(|_| NoData)? {
+            Some(Scalar::Text(text)) => Some(text.into()),
+            Some(Scalar::Switch(is_on)) => Some(u8::from(is_on).to_string()),
+            Some(Scalar::Unsigned(number)) => Some(number.to_string()),
+            Some(Scalar::Signed(number)) => Some(number.to_string()),
+            Some(Scalar::Real(number)) => Some(format!("{number:.5}")),
+            Some(Scalar::Other(_)) | None => None,
+        })
+    }
+}
+
+/// The variables of ingress-nginx, by the end of the name of an edition. Each row is the name after `$geoip2_`, and the
+/// arguments of its entry.
+const EDITIONS: &[(&str, &[&str])] = &[
+    (
+        "-Country",
+        &[
+            "country_code country iso_code",
+            "country_name country names en",
+            "country_geoname_id country geoname_id",
+            "continent_code continent code",
+            "continent_name continent names en",
+            "continent_geoname_id continent geoname_id",
+        ],
+    ),
+    (
+        "-City",
+        &[
+            "city city names en",
+            "city_geoname_id city geoname_id",
+            "city_country_code country iso_code",
+            "city_country_name country names en",
+            "city_country_geoname_id country geoname_id",
+            "city_continent_code continent code",
+            "city_continent_name continent names en",
+            "postal_code postal code",
+            "dma_code location metro_code",
+            "latitude location latitude",
+            "longitude location longitude",
+            "time_zone location time_zone",
+            "region_code subdivisions 0 iso_code",
+            "region_name subdivisions 0 names en",
+            "region_geoname_id subdivisions 0 geoname_id",
+            "subregion_code subdivisions 1 iso_code",
+            "subregion_name subdivisions 1 names en",
+            "subregion_geoname_id subdivisions 1 geoname_id",
+        ],
+    ),
+    ("-ASN", &["asn autonomous_system_number", "org autonomous_system_organization"]),
+    ("-ISP", &["isp isp", "isp_org organization", "asn default=0 autonomous_system_number"]),
+    ("-Connection-Type", &["connection_type connection_type"]),
+    (
+        "-Anonymous-IP",
+        &[
+            "is_anon is_anonymous",
+            "is_anonymous default=0 is_anonymous",
+            "is_anonymous_vpn default=0 is_anonymous_vpn",
+            "is_hosting_provider default=0 is_hosting_provider",
+            "is_public_proxy default=0 is_public_proxy",
+            "is_tor_exit_node default=0 is_tor_exit_node",
+        ],
+    ),
+];
+
+/// The block that `use-geoip2` stands for. `None` if the edition has no variables.
+pub(crate) fn block_for(edition: &str, folder: &Path) -> Option<Directive> {
+    let (_, rows) = EDITIONS.iter().find(|(end, _)| edition.ends_with(end) && !edition.contains('/'))?;
+    let entry = |row: &&str| {
+        let mut words = row.split(' ').map(str::to_owned);
+        Some(Directive {
+            name: format!("$geoip2_{}", words.next()?),
+            arguments: words.collect(),
+            block: None,
+        })
+    };
+    let file = folder.join(format!("{edition}.mmdb")).to_string_lossy().into_owned();
+    let block = Some(rows.iter().filter_map(entry).collect());
+    Some(Directive { name: "geoip2".into(), arguments: vec![file], block })
+}

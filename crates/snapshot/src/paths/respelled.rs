@@ -1,0 +1,55 @@
+//! The path that nginx sends after a rewrite.
+
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
+
+use super::canonical::{PathError, assembled_path};
+
+const ESCAPED: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'#')
+    .add(b'%')
+    .add(b'<')
+    .add(b'>')
+    .add(b'?')
+    .add(b'\\')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
+
+/// Like [`assembled_path`], in the spelling of nginx. It rewrites the decoded path, in which slashes were merged, and
+/// escapes only what it must. Slashes that the rewrite brings together stay.
+pub fn respelled_path(written: &str) -> Result<String, PathError> {
+    assembled_path(written)?;
+    let mut decoded: Vec<u8> = Vec::with_capacity(written.len());
+    for segment in written.split('/').skip(1) {
+        decoded.push(b'/');
+        for byte in percent_decode_str(segment) {
+            decoded.extend((byte != b'/' || decoded.last() != Some(&b'/')).then_some(byte));
+        }
+    }
+    let path = percent_encode(&decoded, ESCAPED).to_string();
+    assembled_path(&path)?;
+    Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escapes_are_decoded_unless_they_would_form_dots() {
+        for (written, expected) in [
+            ("//a//b/", Ok("//a//b/")),
+            ("/a%3Ab%40c%2B%5B1%5D", Ok("/a:b@c+[1]")),
+            ("/https%3A%2F%2Fa", Ok("/https:/a")),
+            ("/%20%25%3F%23%C3%BC%5C%252F", Ok("/%20%25%3F%23%C3%BC%5C%252F")),
+            ("/a/..%3B/b", Err(PathError::HiddenDots)),
+            ("/a/../b", Err(PathError::Dots)),
+        ] {
+            assert_eq!(respelled_path(written), expected.map(str::to_owned), "{written}");
+        }
+    }
+}
