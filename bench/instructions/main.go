@@ -25,8 +25,8 @@ const (
 	limitBrowserHTTP2       = 49_300
 	limitBrowserHTTP2Logged = 52_400
 	// The goal for these two is at most 15 % above the same request to an open route, which is the row before.
-	limitToken   = 48_300
-	limitSession = 46_700
+	limitToken   = 48_700
+	limitSession = 46_900
 	// Has more room, because the number of acknowledgments depends on timing.
 	limitHTTP3 = 66_300
 	// Guards the goal of 1.2 times the CPU time of HTTP/2, which the benchmark measures. The ratio of the counts is

@@ -35,6 +35,7 @@ mod rights;
 mod rotation;
 mod scope;
 mod secrets;
+mod service_account_tokens;
 mod settings;
 mod shipping;
 mod status;

@@ -200,7 +200,10 @@ fn every_setting_is_used() {
     let rule = |workspace: &Workspace| {
         let users = workspace.modules.iter().filter(|(module, _)| {
             !is_within(module, "settings")
-                || matches!(module.as_str(), "settings::dialect" | "settings::replacements")
+                || matches!(
+                    module.as_str(),
+                    "settings::dialect" | "settings::http_snippet" | "settings::replacements"
+                )
         });
         let after_dots = users.flat_map(|(_, code)| code.split('.').skip(1));
         let fields: BTreeSet<_> = after_dots

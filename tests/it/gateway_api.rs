@@ -3,6 +3,7 @@
 mod annotations;
 mod external_auth;
 mod filters;
+mod for_routes;
 mod incremental;
 mod issued;
 mod listeners;

@@ -213,7 +213,7 @@ fn reads_flags_and_config_maps_of_the_deployment() {
     assert_eq!(code, Some(1));
     assert_eq!(
         settings,
-        ["--maxmind-license-key", "--sort-backends", "ssl-early-data", "ssl-session-ticket-key"]
+        ["--sort-backends", "ssl-early-data", "ssl-session-ticket-key", "--maxmind-license-key"]
     );
     assert_eq!(values["tcp"], json!({"5432": "edge/database:5432"}));
     assert_eq!(values["controller"]["ingressClass"], "public");

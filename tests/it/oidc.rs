@@ -2,9 +2,12 @@
 
 pub mod browser;
 mod features;
+mod gateways;
 mod identity;
 mod pitfalls;
 pub mod provider;
+mod renewal;
+mod vendors;
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
@@ -13,13 +16,12 @@ use portcullis::testing::message::Request;
 use portcullis_tokens::testing::Signer;
 use serde_json::{Value, json};
 
-use self::browser::Browser;
+use self::browser::{Browser, LOGOUT};
 use self::provider::{CLIENT_SECRET, Provider, merged, parameters};
 use crate::gateway::{Gateway, Setup};
 use crate::properties::objects::{Namespace, Route, yaml};
 
 const HOST: &str = "shop.test";
-const LOGOUT: &str = "/.portcullis/logout";
 
 fn ann() -> Value {
     json!({"email": "Ann@shop.test", "email_verified": true, "preferred_username": "ann", "groups": ["staff", "chess"]})
@@ -127,8 +129,8 @@ fn a_user_logs_in_is_described_to_the_backend_and_logs_out() {
     assert_eq!(request.field("cookie"), Some("theme=dark"));
     assert!(request.fields.0.iter().all(|(_, value)| value != "root"), "{:?}", request.fields.0);
 
-    let end = format!("{}/end?client_id=shop%3Aweb", site.provider.issuer());
-    assert_eq!(browser.open(LOGOUT).field("location"), Some(&*end));
+    let end = format!("{}/end?client_id=shop%3Aweb&id_token_hint=eyJ", site.provider.issuer());
+    assert!(browser.open(LOGOUT).field("location").unwrap().starts_with(&end));
     assert_eq!((browser.open("/").status, browser.open(LOGOUT).status), (302, 303));
     ["sign_in", "login_completed", "logout"].iter().for_each(|reason| assert_logged(&gateway, reason));
 }
@@ -215,7 +217,16 @@ fn a_callback_counts_once_and_only_from_its_browser_and_provider() {
     assert!(site.provider.requests_for("/token").is_empty());
     // PKCE: a stolen code is of no use in another flow.
     assert_eq!(browser.open(&callback.replace("code-1", "code-2")).status, 400);
-    assert_eq!([(); 2].map(|()| browser.open(&callback).status), [302, 400]);
+    let mut copy = browser.clone();
+    assert_eq!([&mut browser, &mut copy].map(|it| it.open(&callback).status), [302, 400]);
+    // The back button.
+    for target in [callback.clone(), format!("{callback}&error=temporarily_unavailable")] {
+        let response = browser.open(&target);
+        assert_eq!(
+            (response.field("location"), response.field("set-cookie")),
+            (Some("https://shop.test/"), None)
+        );
+    }
 }
 
 #[test]
@@ -257,6 +268,10 @@ fn bad_configuration_closes_the_route_and_says_why() {
         ("/j", "oidc-session-lifetime", "59s", "from a minute to a year"),
         ("/k", "oidc-ca-secret", "no-ca", "shop/no-ca"),
         ("/l", "oidc-pass-groups", "true", "the name of a claim"),
+        ("/m", "oidc-renew-interval", "8h", "must be shorter than oidc-session-lifetime"),
+        ("/n", "oidc-parameters", "a=b&redirect_uri=https://other.test", "oidc-parameters must be"),
+        ("/o", "oidc-access-token-header", "true", "oidc-access-token-header must be"),
+        ("/p", "oidc-issuer", "https://login.microsoftonline.com/common/v2.0", "add a rule such as"),
     ];
     let routes =
         cases.map(|(path, name, value, _)| site.protected("shop", path, "sub").annotate(name, value).clone());
@@ -300,7 +315,7 @@ fn no_code_token_cookie_or_secret_is_logged() {
         let many = "X: y\r\n".repeat(101);
         assert_eq!(
             [&*many, "", ""].map(|fields| browser.send("GET", &callback, fields).status),
-            [431, 302, 400]
+            [431, 302, 302]
         );
         assert_eq!(browser.open("/last").status, 200);
         assert_logged(&gateway, "/last");

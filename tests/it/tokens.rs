@@ -367,3 +367,60 @@ fn rules_without_effect_are_reported() {
         "{diagnostics}"
     );
 }
+
+#[test]
+fn each_issuer_has_its_own_keys_and_rules() {
+    let (backend, staff, robots) = (Backend::echo(), Issuer::start(), Issuer::start());
+    let stored = |kind: &str, field: &str, keys: String| {
+        json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "keys"}, field: {"jwks.json": keys}})
+            .to_string()
+    };
+    let listed = format!(
+        "[{{issuer: '{}', audiences: [web, ci], required-claims: sub = deploy, jwks-config-map: keys}}, \
+          {{issuer: spiffe, audiences: shop, jwks-secret: keys}}]",
+        robots.url
+    );
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&staff.ingress("a").own_annotation("jwt-issuers", &listed))
+        .ingress(&site("typo").own_annotation("jwt-issuers", &listed.replace("required-claims", "claims")))
+        .named("map.yaml", &stored("ConfigMap", "data", robots.key_set()))
+        .named("secret.yaml", &stored("Secret", "stringData", staff.key_set()))
+        .start();
+    let deploy = json!({"aud": "ci", "sub": "deploy"});
+    let status = |name, token: &str| ask(&gateway, name, &bearer(token)).status;
+    for (token, expected) in [
+        (staff.token(json!({})), 200),
+        (robots.token(deploy.clone()), 200),
+        (staff.token(json!({"iss": "spiffe"})), 200),
+        (robots.token(json!({"aud": "ci"})), 403),
+        (robots.token(json!({"sub": "deploy"})), 401),
+        (staff.sign(&robots.claims(deploy.clone())), 401),
+        (robots.sign(&staff.claims(json!({}))), 401),
+    ] {
+        assert_eq!((status("a", &token), status("typo", &token)), (expected, 503), "{token}");
+    }
+    assert!(robots.server.requests().is_empty());
+    gateway.write("map.yaml", &stored("ConfigMap", "data", Signer::new("next").key_set()));
+    let token = robots.token(deploy);
+    eventually("the new keys", || status("a", &token) == 401);
+}
+
+#[test]
+fn a_route_has_up_to_eight_issuers_and_none_of_the_cluster_without_the_setting() {
+    let (backend, issuer) = (Backend::echo(), Issuer::start());
+    let with = |name, count: usize| {
+        let entries =
+            Vec::from_iter((1..count).map(|it| format!("{{issuer: 'https://{it}.test', audiences: a}}, ")));
+        site(name).own_annotation(
+            "jwt-issuers",
+            &format!("[{}{{issuer: '{}', audiences: shop}}]", entries.concat(), issuer.url),
+        )
+    };
+    let cluster =
+        site("cluster").own_annotation("jwt-issuer", "cluster").own_annotation("jwt-audiences", "shop");
+    let setup = Setup::new().service("web", &[backend.address()]);
+    let gateway = setup.ingress(&with("most", 8)).ingress(&with("more", 9)).ingress(&cluster).start();
+    let token = bearer(&issuer.token(json!({})));
+    assert_eq!(["most", "more", "cluster"].map(|name| ask(&gateway, name, &token).status), [200, 503, 503]);
+}

@@ -48,47 +48,56 @@ const site = `https://${HOST}:${await listen(balancer)}`;
 const { "tls.crt": cert, "tls.key": key } = authority.issue("localhost", DAY);
 const providerServer = https.createServer({ cert, key });
 const issuer = `https://localhost:${await listen(providerServer)}`;
+/** @type {Set<string>} */
+const disabled = new Set();
+let renewals = 0;
 const provider = new Provider(issuer, {
   clients: [
     {
       client_id: CLIENT["client-id"],
       client_secret: CLIENT["client-secret"],
       redirect_uris: [`${site}/.portcullis/callback`],
+      grant_types: ["authorization_code", "refresh_token"],
     },
   ],
   pkce: { required: () => true },
   claims: { openid: ["sub"], email: ["email", "email_verified"], profile: ["groups"] },
-  findAccount: (_, sub) => ({
-    accountId: sub,
-    claims: () => ({ sub, email: `${sub}@example.com`, email_verified: true, groups: sub === "ann" ? GROUPS : [] }),
-  }),
+  // A refresh token that is used twice then ends the grant.
+  rotateRefreshToken: true,
+  findAccount: (_, sub) => {
+    const claims = { sub, email: `${sub}@example.com`, email_verified: true, groups: sub === "ann" ? GROUPS : [] };
+    return disabled.has(sub) ? undefined : { accountId: sub, claims: () => claims };
+  },
 });
+provider.on("refresh_token.consumed", () => (renewals += 1));
 providerServer.on("request", provider.callback());
 
 /** @type {http.IncomingHttpHeaders[]} */
 const received = [];
 const backend = await startBackend(({ url, headers }, response) => {
   received.push(headers);
+  if (url === "/worker.js") {
+    response.setHeader("content-type", "text/javascript");
+    response.end("addEventListener('fetch', (event) => event.respondWith(fetch(event.request)));");
+    return;
+  }
   response.end(`${url} for ${headers["x-auth-request-email"]}`);
 });
 const metadata = { namespace: "shop", name: "login" };
+const login = { "oidc-issuer": issuer, "oidc-secret": "login", "oidc-ca-secret": "login" };
 const objects = [
   secret("shop", authority.issue(HOST, 60 * DAY)),
   { apiVersion: "v1", kind: "Secret", metadata, stringData: { ...CLIENT, "ca.crt": authority.pem } },
   ...service("shop", [backend.port]),
-  ingress("shop", [HOST], {
-    "oidc-issuer": issuer,
-    "oidc-secret": "login",
-    "oidc-allow": `email_domain = example.com, groups = ${GROUPS[99]}`,
-    "oidc-pass-groups": "groups",
-    "oidc-ca-secret": "login",
-  }),
 ];
-replicas.forEach((replica) => replica.write("shop", objects));
+/** @type {(annotations: Record<string, string>) => void} */
+const configure = (annotations) =>
+  replicas.forEach((it) => it.write("shop", [...objects, ingress("shop", [HOST], { ...login, ...annotations })]));
+configure({ "oidc-allow": `email_domain = example.com, groups = ${GROUPS[99]}`, "oidc-pass-groups": "groups" });
 await Promise.all(replicas.map((replica) => replica.start()));
 
 // The pages of the provider name a font on the internet, so no other names resolve.
-const browser = await launch("--host-resolver-rules=MAP *localhost 127.0.0.1, MAP * ~NOTFOUND");
+const browser = await launch("--host-resolver-rules=MAP *localhost 127.0.0.1, MAP * ~NOTFOUND", "--ignore-certificate-errors");
 const context = await browser.newContext({ ignoreHTTPSErrors: true });
 context.setDefaultTimeout(PATIENCE_MS);
 const tabs = [await context.newPage(), await context.newPage()];
@@ -149,6 +158,18 @@ test("the session holds at the restarted replica, without the provider", async (
   assert.deepEqual([response?.status(), response?.request().redirectedFrom()], [200, null]);
 });
 
+test("behind a service worker, a user without a session gets to the provider and back", async () => {
+  await tabs[0].evaluate(async () => {
+    await navigator.serviceWorker.register("/worker.js");
+    await navigator.serviceWorker.ready;
+  });
+  await context.clearCookies({ name: /portcullis-session/ });
+  const response = await tabs[0].goto(`${site}/offline`);
+  await shows(tabs[0], "body", "/offline for ann@example.com");
+  assert.ok(response?.fromServiceWorker());
+  await tabs[0].evaluate(async () => (await navigator.serviceWorker.ready).unregister());
+});
+
 test("a logout ends the session in all tabs and at the provider", async () => {
   await tabs[0].goto(`${site}/.portcullis/logout`);
   await tabs[0].getByRole("button", { name: "Yes, sign me out" }).click();
@@ -159,5 +180,29 @@ test("a logout ends the session in all tabs and at the provider", async () => {
 test("a user without the group is denied", async () => {
   await tabs[0].goto(site);
   await logIn(tabs[0], "ben");
-  await shows(tabs[0], "body", "403 Forbidden: access denied for your account");
+  await shows(tabs[0], "body", "403 Forbidden: access denied for your account: its claim groups");
+});
+
+test("two tabs keep their session over both replicas, until the provider disables the user", async () => {
+  configure({ "oidc-allow": "sub", "oidc-renew-interval": "8s", "oidc-parameters": "prompt=consent" });
+  for (const replica of replicas) {
+    const rules = async () => JSON.stringify(await replica.api(`explain?url=https://${HOST}/`));
+    await eventually("the new rules apply", async () => (await rules()).includes("a user with sub"));
+  }
+  await tabs[0].goto(site);
+  await tabs[0].getByRole("button", { name: "Continue" }).click();
+  await shows(tabs[0], "body", "/ for ben@example.com");
+  await tabs[1].goto(site);
+  const statuses = () => {
+    current = replicas[1 - replicas.indexOf(current)];
+    connections.forEach((socket) => socket.destroy());
+    const status = (/** @type {string} */ path) => fetch(path).then((response) => response.status, () => 0);
+    return Promise.all(tabs.map((tab, number) => tab.evaluate(status, `/api/${number}`)));
+  };
+  await eventually("three renewals", async () => {
+    assert.ok((await statuses()).every((status) => status === 200 || status === 0));
+    return renewals >= 3;
+  });
+  disabled.add("ben");
+  await eventually("the end of the session", async () => (await statuses()).every((status) => status === 401));
 });

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use portcullis_base::diagnostics::Short;
+use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::{Networks, SourceRanges};
 use portcullis_snapshot::authentication::AuthRule;
@@ -12,7 +13,7 @@ use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::hosts::{RouteAction, RoutePolicy};
 use portcullis_snapshot::oidc::OidcLogin;
 use portcullis_snapshot::subrequests::server::Server;
-use portcullis_snapshot::tokens::TokenAuth;
+use portcullis_snapshot::tokens::{TokenAuth, TokenIssuer};
 use portcullis_tokens::token::Audiences;
 use serde::Serialize;
 
@@ -39,6 +40,8 @@ enum Rule<'a> {
     /// An `ExternalAuth` filter; `None` if its Service cannot be resolved.
     Filter(Option<&'a ClusterKey>),
     Snippet,
+    /// All guards in the annotations of a Gateway.
+    Gateway(&'a ObjectName, &'a RoutePolicy),
 }
 
 #[derive(Serialize)]
@@ -50,7 +53,8 @@ pub struct RuleJson {
 
 impl<'a> Access<'a> {
     pub fn of(host: &'a ServedHost, served: &'a ServedRoute) -> Self {
-        let mut access = Self::default();
+        let mut access =
+            Self { required: Rule::of_gateway(&served.route.policy).collect(), ..Self::default() };
         let (mut filters, mut has_snippet) = (Vec::new(), host.has_snippet);
         let is_redirected = matches!(served.route.action, RouteAction::Redirect(_));
         let of_host = host.client_auth.as_deref().map(Guard::ClientCertificate);
@@ -90,7 +94,9 @@ impl<'a> Access<'a> {
     /// For connections without requests, to which only addresses apply.
     pub fn of_relayed(policy: &'a RoutePolicy) -> Self {
         Self {
-            required: policy.sources.as_deref().map(Rule::Addresses).into_iter().collect(),
+            required: Rule::of_gateway(policy)
+                .chain(policy.sources.as_deref().map(Rule::Addresses))
+                .collect(),
             ..Self::default()
         }
     }
@@ -138,7 +144,12 @@ fn denies_clients(auth: &ClientAuth) -> bool {
     auth.check().is_none_or(|check| check.verify == VerifyClient::On || check.subject.is_some())
 }
 
-impl Rule<'_> {
+impl<'a> Rule<'a> {
+    fn of_gateway(policy: &'a RoutePolicy) -> impl Iterator<Item = Self> {
+        let of_gateway = policy.of_gateway().filter(|(_, it)| it.guards().any(Guard::protects_backend));
+        of_gateway.map(|(name, guards)| Self::Gateway(name, guards)).into_iter()
+    }
+
     fn kind(self) -> &'static str {
         match self {
             Self::Certificate(_) => "client certificate",
@@ -146,6 +157,7 @@ impl Rule<'_> {
             Self::Authentication(rule) => Guard::Authentication(rule).name(),
             Self::Filter(_) => "external authentication",
             Self::Snippet => "snippet",
+            Self::Gateway(..) => "rules of the Gateway",
         }
     }
 }
@@ -175,6 +187,13 @@ impl fmt::Display for Rule<'_> {
                 f.write_str("A listener denies all clients: its ExternalAuth filter is invalid.")
             }
             Self::Snippet => f.write_str("A snippet runs, and may deny the request."),
+            Self::Gateway(name, guards) => {
+                let is_choice = guards.guards().any(|it| matches!(it, Guard::AnyOf(..)));
+                write!(f, "Gateway {name}{}:", if is_choice { ", one of these" } else { "" })?;
+                let rules = guards.authentication.rules().iter().map(Self::Authentication);
+                let mut all = guards.sources.as_deref().map(Self::Addresses).into_iter().chain(rules);
+                all.try_for_each(|rule| write!(f, " {rule}"))
+            }
         }
     }
 }
@@ -208,6 +227,11 @@ fn describe_login(login: &OidcLogin) -> String {
 }
 
 fn describe_token(auth: &TokenAuth) -> String {
+    let issuers: Vec<_> = auth.issuers.iter().map(describe_issuer).collect();
+    issuers.join(" Or: ")
+}
+
+fn describe_issuer(auth: &TokenIssuer) -> String {
     let audience = match &auth.audiences {
         Audiences::Any => "any audience".into(),
         Audiences::OneOf(audiences) => format!("the audience {}", audiences.join(" or ")),

@@ -13,18 +13,17 @@ use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::external_auth::ExternalAuth;
 use portcullis_snapshot::limits::{Credential, LimitKey, LimitKind};
 use portcullis_snapshot::mirror::{Mirror, Mirrors};
-use portcullis_snapshot::providers::KeySource;
 use portcullis_snapshot::route_policy::RoutePolicy;
 use portcullis_snapshot::tokens::TokenAuth;
 use portcullis_store::routes::RouteSet;
-use portcullis_store::routes::effects::{Effects, PassedService, StatedToken};
+use portcullis_store::routes::effects::{Effects, PassedService};
 use portcullis_store::{Store, annotations};
 
 use super::api_keys::{self, API_KEY_SECRET};
 use super::auth::{self, AUTH_SECRET};
 use super::external_auth::{self, Author};
 use super::external_names::guarded_endpoint;
-use super::{backend_tls, header_fields, oidc, providers};
+use super::{backend_tls, claim_rules, header_fields, oidc, tokens};
 
 type Content = fn(&Effects, &Store, &Settings, &mut RoutePolicy) -> Outcome;
 type Outcome = Result<(), Problem>;
@@ -121,26 +120,22 @@ fn token(effects: &Effects, store: &Store, settings: &Settings, policy: &mut Rou
     // An invalid value is reported already, and must not be reported as missing too.
     let is_invalid = effects.refusal.is_some_and(|annotation| annotation.starts_with("jwt-"));
     let Some(stated) = effects.token.as_deref().filter(|_| !is_invalid) else { return Ok(()) };
-    let StatedToken { provider, audiences, source, required, fields } = stated.clone();
-    let missing = |annotation, problem: &str| Problem::closing(annotation, "InvalidAnnotation", &problem);
-    if provider.issuer.is_empty() {
-        return Err(missing("jwt-issuer", "The other jwt annotations require jwt-issuer"));
-    }
-    let audiences = audiences.ok_or_else(|| {
-        missing("jwt-issuer", "jwt-issuer requires jwt-audiences: the accepted values of the claim aud, or *")
-    })?;
-    let provider = providers::resolve(&provider, store, settings).map_err(|error| {
-        let annotation = match provider.keys {
-            _ if error.is_about_ca() => "jwt-ca-secret",
-            KeySource::Url(_) => "jwt-jwks-url",
-            _ => "jwt-issuer",
-        };
-        Problem::closing(annotation, error.reason(), &error)
-    })?;
+    let issuers = tokens::resolve(stated, store, settings)
+        .map_err(|(annotation, error)| Problem::closing(annotation, error.reason(), &error))?;
     let keeps_claims = effects.limits.as_ref().is_some_and(|limits| limits.reads_claims());
-    let auth = TokenAuth { provider, audiences, source, required, fields, keeps_claims };
+    let auth =
+        TokenAuth { issuers, source: stated.source.clone(), fields: stated.fields.clone(), keeps_claims };
     policy.authentication.set(AuthRule::Token(auth.into()));
-    Ok(())
+    stated.issuers().try_for_each(|(issuer, is_listed)| {
+        let annotation = if is_listed { "jwt-issuers" } else { "jwt-required-claims" };
+        doubtful_rule(annotation, claim_rules::unmeetable_by_tokens(&issuer.required))
+    })
+}
+
+fn doubtful_rule(annotation: &'static str, doubt: Option<String>) -> Outcome {
+    doubt.map_or(Ok(()), |message| {
+        Err(Problem { severity: Severity::Warning, ..Problem::new(annotation, "DoubtfulClaimRule", message) })
+    })
 }
 
 fn api_key(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
@@ -193,7 +188,10 @@ fn oidc_login(effects: &Effects, store: &Store, settings: &Settings, policy: &mu
     let login = oidc::resolve(stated, store, settings);
     let login = login.map_err(|it| Problem::closing(it.annotation(), it.reason(), &it))?;
     policy.authentication.set(AuthRule::Oidc(login));
-    Ok(())
+    let doubt = stated.rules.as_ref().zip(stated.issuer.as_ref()).and_then(|(rules, (issuer, _))| {
+        claim_rules::unmeetable(rules).or_else(|| claim_rules::about_provider(issuer, rules).map(Into::into))
+    });
+    doubtful_rule("oidc-allow", doubt)
 }
 
 fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) -> Outcome {
@@ -220,7 +218,15 @@ fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) 
             Credential::User => (effects.password.is_some(), "auth-secret"),
         };
         if !is_verified {
-            let problem = format!("{annotation} counts for each {}, which requires {rule}", limit.key);
+            let of_gateway = match credential {
+                Credential::Claim(_) => {
+                    "; with that of a Gateway, count by a header of its jwt-claim-headers"
+                }
+                Credential::Login => "; with that of a Gateway, count by $http_x_auth_request_user",
+                Credential::ApiKey | Credential::User => "",
+            };
+            let problem =
+                format!("{annotation} counts for each {}, which requires {rule}{of_gateway}", limit.key);
             return Err(Problem::closing(annotation, "InvalidAnnotation", &problem));
         }
     }

@@ -48,6 +48,8 @@ pub(crate) enum Change {
     GuestSnippet(Identity, Option<Identity>),
     /// The options of the host, and the effects of the route.
     BackendTls(Identity, Identity),
+    /// The effects of the route with the defaults of the Gateway.
+    FromGateway(Identity),
     HeaderFilter(Identity),
     Cors(Identity),
     Attempts(Identity),

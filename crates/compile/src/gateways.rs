@@ -20,6 +20,7 @@ mod conditions;
 mod conflicts;
 mod fan_out;
 pub mod features;
+mod for_routes;
 mod hostnames;
 mod hosts;
 mod last_good;

@@ -10,6 +10,7 @@ mod backend_tls;
 pub mod bundles;
 pub mod certificates;
 mod cipher_suites;
+mod claim_rules;
 mod classes;
 mod client_auth;
 mod closed_hosts;
@@ -47,6 +48,7 @@ mod subrequests;
 #[cfg(test)]
 mod tests;
 mod ticket_keys;
+mod tokens;
 mod traces;
 mod trust;
 mod unused_settings;

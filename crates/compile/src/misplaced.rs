@@ -15,10 +15,20 @@ impl Compiled {
         let settings = &self.snapshot.settings;
         for key @ (kind, name) in changes.misplaced.iter().chain(moved.into_iter().flatten()) {
             let is_reported = !settings.source.capabilities().shared || is_ours(store, settings, *kind, name);
-            let found = store.misplaced().get(key).filter(|_| is_reported).cloned().unwrap_or_default();
+            let mut found = store.misplaced().get(key).filter(|_| is_reported).cloned().unwrap_or_default();
+            if *kind == Kind::Gateway && applies_annotations(store, settings, name) {
+                found.retain(|it| !it.field.starts_with("metadata"));
+            }
             self.report.set(Subject::Misplaced(ObjectRef::new(*kind, name)), found);
         }
     }
+}
+
+/// Those of a waypoint never apply.
+fn applies_annotations(store: &Store, settings: &Settings, gateway: &ObjectName) -> bool {
+    let gateway = store.gateways().gateway(gateway).filter(|it| it.for_routes.is_some());
+    let class = gateway.and_then(|it| store.gateways().class(&it.class));
+    class.is_some_and(|class| class.controller == settings.gateway_controller)
 }
 
 /// Another controller may read the annotations of its objects.

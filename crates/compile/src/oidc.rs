@@ -12,9 +12,9 @@ use portcullis_store::objects::CredentialsError;
 use portcullis_store::routes::effects::StatedProvider;
 use portcullis_store::routes::oidc::StatedOidc;
 
+use super::claim_rules::{self, AnyTenant};
 use super::providers::{self, ProviderError};
 
-const SCOPES: &str = "email openid profile";
 const LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +25,10 @@ pub(super) enum OidcError {
     NotFound(ObjectName),
     #[error("Secret {0} {1}")]
     Credentials(ObjectName, CredentialsError),
+    #[error(transparent)]
+    Tenants(#[from] AnyTenant),
+    #[error("oidc-renew-interval must be shorter than oidc-session-lifetime, or sessions end before it")]
+    Interval,
     #[error("{0}")]
     Provider(ProviderError),
 }
@@ -33,6 +37,8 @@ impl OidcError {
     pub fn annotation(&self) -> &'static str {
         match self {
             Self::Missing(annotation, _) => annotation,
+            Self::Tenants(_) => "oidc-allow",
+            Self::Interval => "oidc-renew-interval",
             Self::NotFound(_) | Self::Credentials(..) => "oidc-secret",
             Self::Provider(error) if error.is_about_ca() => "oidc-ca-secret",
             Self::Provider(_) => "oidc-issuer",
@@ -41,7 +47,7 @@ impl OidcError {
 
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::Missing(..) => "InvalidAnnotation",
+            Self::Missing(..) | Self::Tenants(_) | Self::Interval => "InvalidAnnotation",
             Self::NotFound(_) => "SecretNotFound",
             Self::Credentials(..) => "InvalidClientCredentials",
             Self::Provider(error) => error.reason(),
@@ -62,6 +68,7 @@ pub(super) fn resolve(
         "oidc-allow",
         "such as \"email_domain = example.com\": anyone can have an account at a public provider",
     ))?;
+    claim_rules::check_tenants(&issuer, rules)?;
     let secret = store.secret(name).ok_or_else(|| OidcError::NotFound(name.clone()))?;
     let credentials = secret.users.as_ref().and_then(|users| users.oidc_client.clone());
     let credentials = credentials.unwrap_or(Err(CredentialsError::Missing("client-id")));
@@ -69,10 +76,14 @@ pub(super) fn resolve(
     let provider =
         StatedProvider { issuer, namespace, keys: KeySource::Discovery, ca_secret: stated.ca_secret.clone() };
     let provider = providers::resolve(&provider, store, settings).map_err(OidcError::Provider)?;
-    let scopes = stated.scopes.clone().unwrap_or_else(|| SCOPES.into());
+    let lifetime = stated.lifetime.unwrap_or(LIFETIME);
+    if stated.options.renewal.is_some_and(|interval| interval >= lifetime) {
+        return Err(OidcError::Interval);
+    }
     Ok(Arc::new(OidcLogin {
-        client: OidcClient::new(name, credentials, provider, scopes, stated.passed_groups.clone()),
+        client: OidcClient::new(name, credentials, provider, stated.options.clone()),
         conditions: Condition::all(rules),
-        lifetime: stated.lifetime.unwrap_or(LIFETIME),
+        after_logout: stated.after_logout.clone(),
+        lifetime,
     }))
 }

@@ -25,6 +25,7 @@ pub(super) fn of<'a>(objects: impl Iterator<Item = (&'a Owner, &'a Effects)>) ->
         }
         let (identity, credentials) = by_namespace.entry(&owner.name.namespace).or_default();
         identity.extend(USER_FIELDS.iter().filter(|_| has_login).cloned());
+        identity.extend(effects.oidc.as_ref().and_then(|oidc| oidc.options.token_field.clone()));
         if let Some(token) = &effects.token {
             identity.extend(token.fields.iter().map(|(name, _)| name.clone()));
             credentials.push(token.source.field().cloned().unwrap_or(COOKIE));

@@ -43,6 +43,8 @@ pub use object_status::ObjectStatus;
 pub use user::{Overrides, connect_as_user};
 pub use watch::{Watch, WatchEvent};
 
+/// The path of the keys that sign ServiceAccount tokens.
+pub const KEY_SET: &str = "/openid/v1/jwks";
 /// Timeout for the response head. An API server limits its own requests to 60 s, and may need them under load.
 const HEAD: Duration = Duration::from_secs(65);
 /// Maximum pause within a response body, except for watches.
@@ -146,7 +148,8 @@ impl Api {
         path: &str,
         content: Option<(&'static str, Zeroizing<String>)>,
     ) -> Result<Response<Body>, ApiError> {
-        let mut request = Request::builder().method(method).uri(path).header(ACCEPT, "application/json");
+        let accepted = if path == KEY_SET { "application/jwk-set+json" } else { "application/json" };
+        let mut request = Request::builder().method(method).uri(path).header(ACCEPT, accepted);
         let body = match content {
             None => Body::empty(),
             Some((media_type, body)) => {

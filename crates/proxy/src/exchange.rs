@@ -22,6 +22,7 @@ pub mod own_cookies;
 pub mod password_cache;
 pub mod providers;
 pub mod record;
+pub mod renewals;
 pub mod sloppy;
 pub mod spool;
 pub mod stored;

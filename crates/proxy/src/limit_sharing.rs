@@ -2,6 +2,8 @@
 //! (`docs/adr/0062-shared-rate-limits.md`). Workers never wait for it.
 
 mod connection;
+mod error;
+mod node;
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +15,9 @@ use portcullis_snapshot::limit_server::{ConfiguredServer, LimitServer};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use self::connection::{Connection, ServerError};
+use self::connection::Connection;
+use self::error::ServerError;
+use self::node::Address;
 use crate::exchange::limiter::Limiter;
 use crate::exchange::limiter::pending::Batch;
 
@@ -124,18 +128,18 @@ impl Task {
     }
 
     /// Returns when the configuration changes or ends.
-    async fn follow(&mut self, server: &LimitServer) -> Result<(), watch::error::RecvError> {
-        let (mut connection, mut checked) = (None, Instant::now());
+    async fn follow(&mut self, server: &Arc<LimitServer>) -> Result<(), watch::error::RecvError> {
+        let (mut connection, mut peers, mut checked) = (None, Vec::new(), Instant::now());
         loop {
             let batch = self.limiter.pending.take();
             if connection.is_none() || !batch.namespaces.is_empty() || checked.elapsed() >= LONG_PAUSE {
-                connection = self.send(server, connection, &batch).await;
+                connection = self.send(server, connection, &mut peers, &batch).await;
                 checked = Instant::now();
             }
             let pause = if connection.is_some() { PAUSE } else { LONG_PAUSE };
             if let Ok(changed) = timeout(pause, self.servers.changed()).await {
                 if connection.is_some() {
-                    self.send(server, connection, &self.limiter.pending.take()).await;
+                    self.send(server, connection, &mut peers, &self.limiter.pending.take()).await;
                 }
                 return changed;
             }
@@ -146,14 +150,15 @@ impl Task {
     /// an outage clients would have to pay back all that the replicas have allowed on their own.
     async fn send(
         &self,
-        server: &LimitServer,
+        server: &Arc<LimitServer>,
         connection: Option<Connection>,
+        peers: &mut Vec<Address>,
         batch: &Batch,
     ) -> Option<Connection> {
         let exchange = async {
             let mut connection = match connection {
                 Some(connection) => connection,
-                None => Connection::open(server, &self.limiter).await?,
+                None => Connection::open(server, peers, &self.limiter).await?,
             };
             connection.add(batch, &self.limiter).await?;
             Ok::<_, ServerError>(connection)

@@ -47,8 +47,7 @@ use portcullis_net::relay::Relay;
 use portcullis_snapshot::hosts::RouteAction;
 
 use self::accel::Accel;
-use self::access::Admitted;
-use self::access::listener::{self, DueFilters};
+use self::access::{Admitted, gateway, listener};
 use self::connection::ClientConnection;
 use self::context::RequestContext;
 use self::prepare::BackendRequest;
@@ -173,7 +172,7 @@ async fn decide(
     let selected = match route::select(request, context) {
         Ok(Selection::Matched(matched)) => Ok(matched),
         // Boxed, to keep the future of the common case small.
-        Ok(Selection::NeedsFilters(due)) => Box::pin(select_after_filters(due, request, context)).await,
+        Ok(due) => Box::pin(select_after_guards(due, request, context)).await,
         Err(refusal) => Err(refusal),
     };
     let is_refused = |it: &Matched| matches!(it.route.action, RouteAction::Refuse(_));
@@ -201,25 +200,27 @@ async fn decide(
     Ok((matched, admitted))
 }
 
-/// Runs the filters of the listener, and again if they were replaced in the meantime or a rewrite has selected the route.
-async fn select_after_filters(
-    mut due: Box<DueFilters>,
+/// Runs the guards of the Gateway and the filters of the listener. The filters run again if they were replaced in the
+/// meantime, or if a rewrite has selected the route.
+async fn select_after_guards(
+    mut selection: Selection,
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
 ) -> Result<Matched, Box<Refusal>> {
-    const MAX_REPETITIONS: usize = 2;
-    let (of_client, mut repetitions) = (request.headers().clone(), 0);
+    const MAX_ROUNDS: usize = 4;
+    let (of_client, mut rounds, mut filters) = (request.headers().clone(), 0.., None);
     let matched = loop {
-        due.run(request, context).await?;
-        match route::select(request, context)? {
+        match selection {
             Selection::Matched(matched) => break matched,
-            Selection::NeedsFilters(_) if repetitions == MAX_REPETITIONS => {
-                return Err(listener::keep_changing());
-            }
-            Selection::NeedsFilters(newer) => (due, repetitions) = (newer, repetitions + 1),
+            _ if rounds.next() == Some(MAX_ROUNDS) => return Err(listener::keep_changing()),
+            Selection::NeedsGateway(guards) => gateway::admit(&guards, request, context).await?,
+            Selection::NeedsFilters(due) => filters.insert(due).run(request, context).await?,
         }
+        selection = route::select(request, context)?;
     };
-    if context.scripted.as_ref().is_some_and(|scripted| scripted.selected_by.is_some()) {
+    if let Some(due) =
+        filters.filter(|_| context.scripted.as_ref().is_some_and(|it| it.selected_by.is_some()))
+    {
         due.run(request, context).await?;
     }
     if matched.route.policy.follows_accel {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::Value as Json;
 
 use super::Settings;
-use super::ingress_nginx::{HttpParts, Treatment};
+use super::ingress_nginx::{HttpParts, Treatment, is_harmless};
 use super::value::{Invalid, Raw, Unit, Value};
 use crate::snippets::definitions::Definitions;
 use crate::snippets::geoip::{self, DatabaseFile};
@@ -46,9 +46,12 @@ impl HttpSnippet {
 }
 
 impl Settings {
-    /// Reads the definitions, which depend on several settings. They can read the variables that `snippets` assign. One
+    /// Reads the definitions, which depend on several settings. They can read the variables that `snippets`, each with its key, assign. One
     /// that is not supported is left out, which closes only what reads its variable.
-    pub(super) fn define<'a>(&mut self, snippets: impl Iterator<Item = &'a Raw>) -> Vec<Treatment> {
+    pub(super) fn define<'a>(
+        &mut self,
+        snippets: impl Iterator<Item = (&'a str, &'a Raw)>,
+    ) -> Vec<Treatment> {
         let HttpParts { definitions, inherited, .. } = HttpParts::of(&self.http_snippet.written);
         let (mut directives, mut problems) = (Vec::new(), Vec::new());
         for block in definitions {
@@ -57,8 +60,8 @@ impl Settings {
                 None => problems.push("a definition is not valid nginx configuration".into()),
             }
         }
-        // Editions can have the same variables, and `http-snippet` can replace them.
-        for edition in self.maxmind_edition_ids.iter().filter(|_| self.use_geoip2) {
+        // Of editions with the same variable the last one applies, unless `http-snippet` defines it.
+        for edition in self.maxmind_edition_ids.iter().rev().filter(|_| self.use_geoip2) {
             let Some(mut block) = geoip::block_for(edition, &self.geoip2_dir) else { continue };
             let defines = |it: &syntax::Directive, name: &String| {
                 it.arguments.last() == Some(name) || it.block.iter().flatten().any(|it| it.name == *name)
@@ -67,9 +70,8 @@ impl Settings {
             block.block.iter_mut().for_each(|entries| entries.retain(is_new));
             directives.push(block);
         }
-        let assigned = snippets.flat_map(|raw| Snippet::variables_in(&raw.to_string())).collect();
         let is_empty = directives.is_empty();
-        let (definitions, refused) = Definitions::read(directives, assigned);
+        let (definitions, refused) = read_definitions(&directives, snippets);
         problems
             .extend(refused.iter().take(100).map(|(name, why)| format!("the definition of `{name}`: {why}")));
         let mut treatments: Vec<_> =
@@ -87,6 +89,31 @@ impl Settings {
             }
         };
         treatments
+    }
+}
+
+/// A variable whose `set` is left out is unknown, so that no definition takes it for empty.
+fn read_definitions<'a>(
+    directives: &[syntax::Directive],
+    snippets: impl Iterator<Item = (&'a str, &'a Raw)>,
+) -> (Definitions, Vec<(String, &'static str)>) {
+    let context = |key| if key == "server-snippet" { Context::Server } else { Context::Route };
+    let snippets: Vec<_> = snippets.map(|(key, raw)| (raw.to_string(), context(key))).collect();
+    let mut assigned: Vec<_> = snippets.iter().flat_map(|(text, _)| Snippet::variables_in(text)).collect();
+    loop {
+        let (read, before) = (Definitions::read(directives.to_vec(), assigned.clone()), assigned.len());
+        for (text, context) in snippets.iter().filter(|_| !directives.is_empty()) {
+            let origin = Origin::Setting { dispensable: is_harmless, variables: &read.0.names };
+            // A snippet that is refused is reported, and decides itself what that closes.
+            let Ok(Snippet { variables: kept, .. }) = Snippet::parse(text, *context, origin) else {
+                continue;
+            };
+            let declared = Snippet::variables_in(text);
+            assigned.retain(|name| kept.contains(name) || !declared.contains(name));
+        }
+        if assigned.len() == before {
+            return read;
+        }
     }
 }
 

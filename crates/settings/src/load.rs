@@ -273,7 +273,7 @@ impl Merge<'_> {
 
     fn finish(mut self) -> Result<Loaded, LoadError> {
         let (mut snippets, origin) = (std::mem::take(&mut self.snippets), self.origin_of("http-snippet"));
-        for treatment in self.settings.define(snippets.iter().map(|(.., value)| value)) {
+        for treatment in self.settings.define(snippets.iter().map(|(_, field, value)| (field.key, value))) {
             self.treat(&origin, "http-snippet", treatment);
         }
         // Even an empty one inherits directives.

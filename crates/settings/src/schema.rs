@@ -134,6 +134,10 @@ settings! {
     /// every Secret and read every ConfigMap that the gateway can read.** Routes of the Gateway API are not affected.
     allow_cross_namespace_resources: bool = false,
         Restart("annotations are parsed when an object is loaded"), None, "true";
+    /// Allows `jwt-issuer: cluster`, with which a route accepts [ServiceAccount tokens](tokens.md#serviceaccount-tokens)
+    /// of this cluster.
+    accept_service_account_tokens: bool = false,
+        Restart("sources are started with the process"), None, "true";
     /// Allows Services of type ExternalName as backends.
     allow_external_name: bool = true,
         Dynamic, None, "false";
@@ -396,7 +400,7 @@ settings! {
     ssl_session_tickets: bool = true,
         Dynamic, None, "false";
     /// Largest plaintext in a TLS record to a client, from 512 bytes to 16k, which is the default. Other values count as
-    /// the nearest of these limits. Some embedded clients have a smaller buffer.
+    /// the nearest of these limits. The first 16k of a connection are in records of at most 4k. Some embedded clients have a smaller buffer.
     ssl_buffer_size: Option<u64> = None,
         Dynamic, Bytes, "4k";
     /// Secret (namespace/name) of type `portcullis.dev/session-ticket-keys` with ticket keys for all replicas.
@@ -888,7 +892,8 @@ settings! {
     global_rate_limit_status_code: u16 = 429,
         Dynamic, None, "503";
     /// Valkey or Redis server through which replicas [share rate limits](rate-limits.md), as
-    /// `redis://HOST[:PORT][/DATABASE]`, or `rediss://` for TLS. Default: each replica counts alone.
+    /// `redis://HOST[:PORT][/DATABASE]`, also for a cluster, or `redis+sentinel://HOST[:PORT]/PRIMARY[/DATABASE]`. `rediss`
+    /// uses TLS. Further hosts follow after commas. Default: each replica counts alone.
     rate_limit_server: Option<ServerUrl> = None,
         Dynamic, None, "rediss://valkey.ingress.svc:6379/0";
     /// Secret (namespace/name) for `rate-limit-server`, with any of `password`, `username`, `ca.crt`, and a client

@@ -27,7 +27,7 @@ impl<'de> Deserialize<'de> for Settings {
                 (field.set)(&mut settings, &raw).map_err(|e| D::Error::custom(format!("{key}: {e}")))?;
             }
         }
-        settings.define(snippets.iter().map(|(_, raw)| raw));
+        settings.define(snippets.iter().map(|(key, raw)| (*key, raw)));
         for (key, raw) in snippets {
             // A last good snippet can have lost a definition.
             if settings.set_snippet(key, &raw).is_err() {

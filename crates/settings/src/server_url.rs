@@ -8,34 +8,43 @@ use serde_json::Value as Json;
 use super::value::{Scalar, Unit};
 
 const DEFAULT_PORT: u16 = 6379;
+const SENTINEL_PORT: u16 = 26379;
+const MAX_SERVERS: usize = 16;
 
 /// Has no credentials, so it may be logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerUrl {
     pub is_tls: bool,
-    /// Without brackets.
-    pub host: String,
-    pub port: u16,
+    /// At least one host, without brackets, and port. Further ones are alternatives.
+    pub servers: Box<[(String, u16)]>,
+    /// Set if the servers are Sentinels: the name under which they know the primary.
+    pub primary: Option<Box<str>>,
     pub database: u16,
 }
 
 impl Scalar for ServerUrl {
     fn read(text: &str, _: Unit) -> Option<Self> {
-        let (is_tls, rest) = match text.split_once("://")? {
-            ("redis" | "valkey", rest) => (false, rest),
-            ("rediss" | "valkeys", rest) => (true, rest),
+        let (scheme, rest) = text.split_once("://")?;
+        let (scheme, has_sentinels) =
+            scheme.strip_suffix("+sentinel").map_or((scheme, false), |it| (it, true));
+        let is_tls = match scheme {
+            "redis" | "valkey" => false,
+            "rediss" | "valkeys" => true,
             _ => return None,
         };
-        let url = ResponderUrl::parse_trusted(&format!("http://{rest}")).ok()?;
-        let has_port = rest.rsplit(']').next()?.contains(':');
-        let database = match url.path.strip_prefix('/')? {
-            "" => 0,
-            number => number.parse().ok()?,
+        let mut parts = rest.strip_suffix('/').unwrap_or(rest).split('/');
+        let default_port = if has_sentinels { SENTINEL_PORT } else { DEFAULT_PORT };
+        let servers: Box<[_]> =
+            parts.next()?.split(',').map(|it| server(it, default_port)).collect::<Option<_>>()?;
+        let is_name = |it: &&str| {
+            !it.is_empty() && it.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
         };
-        Some(Self {
+        let primary = if has_sentinels { Some(parts.next().filter(is_name)?.into()) } else { None };
+        let database = parts.next().map_or(Ok(0), str::parse).ok()?;
+        (parts.next().is_none() && servers.len() <= MAX_SERVERS).then_some(Self {
             is_tls,
-            host: url.host(),
-            port: if has_port { url.port } else { DEFAULT_PORT },
+            servers,
+            primary,
             database,
         })
     }
@@ -45,7 +54,8 @@ impl Scalar for ServerUrl {
     }
 
     fn expected(_: Unit) -> String {
-        "a URL such as redis://valkey:6379/0, or rediss:// for TLS, without user name and password".into()
+        "a URL such as redis://valkey:6379/0 or redis+sentinel://a,b,c/mymaster, with rediss for TLS, and without \
+         user name and password".into()
     }
 
     /// Clients of these servers also take a password from the query.
@@ -54,12 +64,25 @@ impl Scalar for ServerUrl {
     }
 }
 
+fn server(text: &str, default_port: u16) -> Option<(String, u16)> {
+    let url = ResponderUrl::parse_trusted(&format!("http://{text}")).ok().filter(|url| url.path == "/")?;
+    let has_port = text.rsplit(']').next()?.contains(':');
+    Some((url.host(), if has_port { url.port } else { default_port }))
+}
+
 impl fmt::Display for ServerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { is_tls, host, port, database } = self;
-        let scheme = if *is_tls { "rediss" } else { "redis" };
-        let (open, close) = if host.contains(':') { ("[", "]") } else { ("", "") };
-        write!(f, "{scheme}://{open}{host}{close}:{port}/{database}")
+        let Self { is_tls, servers, primary, database } = self;
+        let server = |(host, port): &(String, u16)| match host.contains(':') {
+            true => format!("[{host}]:{port}"),
+            false => format!("{host}:{port}"),
+        };
+        let (scheme, servers) =
+            (if *is_tls { "rediss" } else { "redis" }, Vec::from_iter(servers.iter().map(server)));
+        match primary {
+            Some(name) => write!(f, "{scheme}+sentinel://{}/{name}/{database}", servers.join(",")),
+            None => write!(f, "{scheme}://{}/{database}", servers.join(",")),
+        }
     }
 }
 
@@ -75,10 +98,20 @@ mod tests {
             ("rediss://counts:80/3", "rediss://counts:80/3"),
             ("valkeys://[::1]/", "rediss://[::1]:6379/0"),
             ("redis://[::1]:7000", "redis://[::1]:7000/0"),
+            ("redis://a:7000,[::1]", "redis://a:7000,[::1]:6379/0"),
+            ("valkeys+sentinel://a,b:1/main", "rediss+sentinel://a:26379,b:1/main/0"),
         ] {
             assert_eq!([read(text), read(written)], [Some(written.to_owned()), Some(written.to_owned())]);
         }
-        for text in ["counts:6379", "http://counts", "redis://", "redis://counts/a", "redis://counts:0"] {
+        for text in [
+            "counts:6379",
+            "http://counts",
+            "redis://",
+            "redis://counts/a",
+            "redis://counts:0",
+            "redis://a,",
+            "redis+sentinel://a",
+        ] {
             assert_eq!(read(text), None, "{text}");
         }
         for text in ["redis://:secret@counts", "redis://counts/0?password=secret"] {

@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use portcullis_settings::snippets::access_rules::Satisfy;
+
 use super::api_keys::ApiKeyAuth;
 use super::external_auth::ExternalAuth;
 use super::oidc::OidcLogin;
 use super::passwords::PasswordAuth;
+use super::providers::Provider;
 use super::tokens::{MeshTokens, TokenAuth};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -49,7 +52,7 @@ impl AuthRule {
     }
 }
 
-/// At most one rule of each kind, in the order of evaluation.
+/// At most one rule of each kind.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Authentication(Vec<AuthRule>);
 
@@ -70,6 +73,23 @@ impl Authentication {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The rules in the order of evaluation. If a client needs both, the login precedes the service, which then learns
+    /// who the user is.
+    #[inline]
+    pub fn in_order(&self, satisfy: Satisfy) -> impl Iterator<Item = &AuthRule> {
+        let is_swapped =
+            matches!(*self.0, [.., AuthRule::Service(_), AuthRule::Oidc(_)]) && satisfy == Satisfy::All;
+        let (first, last) = self.0.split_at(self.0.len() - 2 * usize::from(is_swapped));
+        first.iter().chain(last.iter().rev())
+    }
+
+    /// The identity providers, each with the prefix of its annotations.
+    pub fn providers(&self) -> impl Iterator<Item = (&Arc<Provider>, &'static str)> {
+        let of_token =
+            self.token().into_iter().flat_map(|auth| &auth.issuers).map(|it| (&it.provider, "jwt"));
+        of_token.chain(self.oidc().map(|login| (&login.client.provider, "oidc")))
     }
 
     /// Replaces a rule of the same kind.

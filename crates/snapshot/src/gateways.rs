@@ -80,6 +80,8 @@ pub struct Listener {
     pub backends: HostTree<Arc<Passthrough>>,
     /// Hosts that stay with a wider listener, because they belong to another namespace.
     pub ceded: Option<HostTree<()>>,
+    /// The guards in the annotations of the Gateway, as a route without backends. They precede the filters.
+    pub guards: Option<Arc<Route>>,
     pub filters: Option<Arc<ListenerFilters>>,
 }
 

@@ -27,6 +27,7 @@ pub mod error_pages;
 pub mod expiries;
 pub mod external_auth;
 pub mod fixed_response;
+pub mod from_gateway;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod gateways;

@@ -42,8 +42,10 @@ pub struct OidcLogin {
     pub client: OidcClient,
     /// A user must meet all.
     pub conditions: Box<[Condition]>,
-    /// From the login; requests do not extend it.
+    /// From the login or the last renewal.
     pub lifetime: Duration,
+    /// Where a logout ends.
+    pub after_logout: Option<Box<str>>,
 }
 
 /// Routes of a host whose clients have the same `id` share a session.
@@ -53,12 +55,32 @@ pub struct OidcClient {
     pub id: Box<str>,
     pub provider: Arc<Provider>,
     pub credentials: Arc<Credentials>,
-    /// Separated by spaces, with `openid`.
-    pub scopes: Box<str>,
-    /// The claim of which the backend gets all values as groups.
-    pub passed_groups: Option<ClaimName>,
+    pub options: ClientOptions,
     pub sessions: Seal,
     pub flows: Seal,
+    /// For the ID token, which a logout sends back to the provider.
+    pub hints: Seal,
+}
+
+/// What determines the content of a session.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ClientOptions {
+    /// Sorted and separated by spaces, with `openid`.
+    pub scopes: Option<Box<str>>,
+    /// The claim of which the backend gets all values as groups.
+    pub passed_groups: Option<ClaimName>,
+    /// The field in which the backend gets the access token.
+    pub token_field: Option<HeaderName>,
+    /// Longest time for which a session admits requests without the consent of the provider.
+    pub renewal: Option<Duration>,
+    /// A query for the authorization endpoint.
+    pub parameters: Option<Box<str>>,
+}
+
+impl ClientOptions {
+    pub fn scopes(&self) -> &str {
+        self.scopes.as_deref().unwrap_or("email openid profile")
+    }
 }
 
 /// The content of `oidc-secret`.
@@ -85,22 +107,33 @@ impl OidcClient {
         secret: &ObjectName,
         credentials: Arc<Credentials>,
         provider: Arc<Provider>,
-        scopes: Box<str>,
-        passed_groups: Option<ClaimName>,
+        options: ClientOptions,
     ) -> Self {
-        let groups = passed_groups.as_ref().map(ToString::to_string).unwrap_or_default();
-        let parts: [&str; 6] =
-            [&secret.namespace, &secret.name, &provider.issuer, &credentials.client_id, &scopes, &groups];
+        let groups = options.passed_groups.as_ref().map_or("", ClaimName::as_str);
+        let parts: [&str; 6] = [
+            &secret.namespace,
+            &secret.name,
+            &provider.issuer,
+            &credentials.client_id,
+            options.scopes(),
+            groups,
+        ];
+        // Browsers have sessions under the ID, so an option that is not set adds nothing to it.
+        let further = [
+            options.token_field.as_ref().map(|_| "token"),
+            options.renewal.map(|_| "renewal"),
+            options.parameters.as_deref(),
+        ];
         let mut digest = Context::new(&SHA256);
-        for part in parts {
+        for part in parts.into_iter().chain(further.into_iter().flatten()) {
             digest.update(&(part.len() as u64).to_be_bytes());
             digest.update(part.as_bytes());
         }
         let digest = digest.finish();
         let id: String = digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
-        let [sessions, flows] = [&b"session"[..], b"flow"]
+        let [sessions, flows, hints] = [&b"session"[..], b"flow", b"hint"]
             .map(|purpose| Seal::new(&credentials.cookie_secrets, &[digest.as_ref(), purpose].concat()));
-        Self { id: id.into(), provider, credentials, scopes, passed_groups, sessions, flows }
+        Self { id: id.into(), provider, credentials, options, sessions, flows, hints }
     }
 }
 

@@ -18,6 +18,15 @@ pub struct Provider {
     pub tls: Option<ClientTls>,
 }
 
+/// The API server, as the issuer of ServiceAccount tokens.
+#[derive(Debug, PartialEq)]
+pub struct ClusterIssuer {
+    pub issuer: Box<str>,
+    pub keys: Arc<KeySet>,
+    /// A token for one of these gives access to the API server.
+    pub own_audiences: Box<[Box<str>]>,
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum KeySource {
     /// The discovery document of the issuer names the URL.

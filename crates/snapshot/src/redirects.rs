@@ -246,6 +246,11 @@ impl Location {
         Self(scheme.into_iter().chain(host).chain(self.0).collect())
     }
 
+    /// Whether it leads to HTTPS, whatever the scheme of the request is.
+    pub fn is_https(&self) -> bool {
+        matches!(self.0.first(), Some(Piece::Text(start)) if start.starts_with("https"))
+    }
+
     pub fn scope(&self) -> RedirectScope {
         match &*self.0 {
             [Piece::Text(text), ..] if text.starts_with('/') => RedirectScope::Host,

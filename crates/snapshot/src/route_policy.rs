@@ -18,6 +18,7 @@ use super::auth_filter::{AuthService, FieldEdit};
 use super::authentication::{AuthRule, Authentication};
 use super::cors::Cors;
 use super::error_pages::ErrorPages;
+use super::from_gateway::FromGateway;
 use super::limits::{DownloadRate, Limits};
 use super::mirror::Mirrors;
 use super::retries::RetryRules;
@@ -57,6 +58,15 @@ macro_rules! options {
                     policy.$plain.clone_from(value);
                 })+
                 policy
+            }
+
+            /// Takes from `defaults` what is not set.
+            #[must_use]
+            pub fn or(&self, defaults: &Self) -> Self {
+                Self {
+                    $($plain: self.$plain.clone().or_else(|| defaults.$plain.clone()),)+
+                    $($reference: self.$reference.clone().or_else(|| defaults.$reference.clone()),)+
+                }
             }
         }
     };
@@ -129,6 +139,8 @@ options! {
         authentication: Authentication = Authentication::default(),
         /// `ExternalAuth` filters of a rule, in order. They apply regardless of `satisfy`.
         auth_filters: Option<Arc<[AuthService<Self>]>> = None,
+        /// Set if the annotations of a Gateway apply. Its listener enforces the guards for HTTP.
+        from_gateway: Option<Arc<FromGateway<Self>>> = None,
         /// What the `RequestHeaderModifier`s after those filters do. `headers` has them too.
         late_edits: Vec<FieldEdit> = Vec::new(),
         /// Rate and concurrency limits per client.
@@ -155,15 +167,22 @@ impl RoutePolicy {
         !self.authentication.is_empty() || self.auth_filters.is_some()
     }
 
-    /// The request fields in which the backend learns who the client is, except those of API keys and the login. No
-    /// client may send them.
+    /// The Gateway whose guards a client must pass first, and the policy with them.
+    pub fn of_gateway(&self) -> Option<(&ObjectName, &Self)> {
+        let from = self.from_gateway.as_ref()?;
+        Some((&from.gateway, from.guards.as_ref()?))
+    }
+
+    /// The request fields in which the backend learns who the client is, except the name of an API key and the user of
+    /// a login. No client may send them.
     pub fn identity_fields(&self) -> impl Iterator<Item = &HeaderName> {
         self.authentication.rules().iter().flat_map(|rule| {
             let (of_claims, names): (&[_], &[_]) = match rule {
                 AuthRule::MeshToken(tokens) => (&[], &tokens.reserved),
                 AuthRule::Token(auth) => (&auth.fields, &[]),
                 AuthRule::Service(auth) => (&[], &auth.response_fields),
-                AuthRule::ApiKey(_) | AuthRule::Password(_) | AuthRule::Oidc(_) => (&[], &[]),
+                AuthRule::Oidc(login) => (&[], login.client.options.token_field.as_slice()),
+                AuthRule::ApiKey(_) | AuthRule::Password(_) => (&[], &[]),
             };
             of_claims.iter().map(|(name, _)| name).chain(names)
         })

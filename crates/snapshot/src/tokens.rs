@@ -16,14 +16,20 @@ pub const ACCESS_TOKEN: &str = "access_token";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TokenAuth {
-    pub provider: Arc<Provider>,
-    pub audiences: Audiences,
+    /// At least one. A token is judged by the first that it names.
+    pub issuers: Box<[TokenIssuer]>,
     pub source: TokenSource,
-    pub required: ClaimRules,
     /// Request fields for the backend, with the claim that each gets.
     pub fields: Box<[(HeaderName, ClaimName)]>,
     /// A rate limit of the route counts by a claim.
     pub keeps_claims: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct TokenIssuer {
+    pub provider: Arc<Provider>,
+    pub audiences: Audiences,
+    pub required: ClaimRules,
 }
 
 /// Where a request has its token.

@@ -8,6 +8,7 @@
 mod aggregator;
 mod cache;
 mod cache_handle;
+mod cluster_issuer;
 mod config_map;
 mod decoder;
 mod feed;
@@ -160,6 +161,11 @@ impl Kubernetes {
             watches.spawn_local(
                 TargetWatch::new(self.api.clone(), target, aggregator.clone(), cache_handle.as_ref()).run(),
             );
+        }
+        if self.settings.borrow().accept_service_account_tokens {
+            let cache = cache_handle.as_ref().map(|it| it.of(cluster_issuer::PARTITION.into()));
+            let id = aggregator.register();
+            watches.spawn_local(cluster_issuer::follow(self.api.clone(), aggregator.clone(), id, cache));
         }
         tokio::select! {
             () = aggregator.closed() => {}

@@ -24,6 +24,7 @@ mod limits;
 mod mirror;
 pub mod misplaced;
 mod mistakes;
+pub(crate) mod of_gateway;
 mod oidc;
 mod options;
 mod readers;

@@ -18,9 +18,12 @@ use super::objects::{
     ReferenceGrant,
 };
 use super::table::{IndexUpdate, Table};
+use crate::routes::effects::Effects;
 use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey};
 pub use dependencies::named_objects;
-use dependencies::{Dependent, clusters_of, clusters_of_listeners, grants_beside};
+use dependencies::{
+    Dependent, clusters_of, clusters_of_gateway, clusters_of_listeners, grants_beside, references_of,
+};
 
 /// Label of the Services that the leader creates for Gateways. Its value is the name in `publish-service`.
 pub const SERVICE_LABEL: &str = "portcullis.dev/gateway-of";
@@ -40,7 +43,7 @@ pub struct GatewayObjects {
     dependents: Index<(ObjectKey, Kind)>,
     /// Backends of routes and listeners, with the number of objects.
     clusters: BTreeMap<ClusterKey, usize>,
-    /// Number of routes with a login by OpenID Connect.
+    /// Number of routes and Gateways with a login by OpenID Connect.
     pub(super) logins: usize,
     listening: HashMap<GatewayPort, Result<(), Arc<str>>>,
 }
@@ -82,7 +85,8 @@ impl GatewayObjects {
     fn set_gateway(&mut self, key: &ObjectKey, new: Option<Arc<Gateway>>, changes: &mut Changes) {
         for (gateway, entry) in self.gateways.replace(&key.1, new) {
             self.index(key, &*gateway, entry);
-            self.count(clusters_of_listeners(&gateway.listeners), entry, changes);
+            self.count(clusters_of_gateway(&gateway), entry, changes);
+            gateway.annotated().into_iter().for_each(|set| self.count_login(&set.effects, entry));
             changes.gateways = true;
         }
     }
@@ -111,14 +115,17 @@ impl GatewayObjects {
     ) {
         for (route, entry) in self.routes.entry(key.0).or_default().replace(&key.1, new) {
             self.index(key, &*route, entry);
-            if route.effects().oidc.is_some() {
-                match entry {
-                    IndexUpdate::In => self.logins += 1,
-                    IndexUpdate::Out => self.logins -= 1,
-                }
-            }
+            self.count_login(route.effects(), entry);
             self.count(clusters_of(&route), entry, changes);
             changes.gateway_objects.insert(key.clone());
+        }
+    }
+
+    fn count_login(&mut self, effects: &Effects, entry: IndexUpdate) {
+        match entry {
+            _ if effects.oidc.is_none() => {}
+            IndexUpdate::In => self.logins += 1,
+            IndexUpdate::Out => self.logins -= 1,
         }
     }
 
@@ -155,9 +162,12 @@ impl GatewayObjects {
             changes.gateway_objects.insert(key);
         }
         for key in self.parents_using(&changed) {
-            let client = self.gateways.get(&key.1).and_then(|gateway| gateway.client_certificate.as_ref());
+            let is_for_routes = self.gateways.get(&key.1).is_some_and(|gateway| {
+                gateway.client_certificate.as_ref().is_some_and(|client| client.name == changed.1)
+                    || references_of(gateway.annotated()).any(|it| it == changed)
+            });
             // The certificate of a listener affects no other object.
-            if changed.0 == Kind::Secret && client.is_none_or(|client| client.name != changed.1) {
+            if changed.0 == Kind::Secret && !is_for_routes {
                 changes.gateway_objects.insert(key);
             } else if key.0 == Kind::ListenerSet {
                 changes.listener_sets.insert(key.1);

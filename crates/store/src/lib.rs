@@ -37,6 +37,7 @@ use portcullis_certs::ocsp::OcspStatus;
 use portcullis_certs::revocation::{RevocationStatus, Verdict};
 use portcullis_certs::stapler::StapleEvent;
 use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::providers::ClusterIssuer;
 
 use crate::annotations::AnnotationOptions;
 use crate::routes::streams::StreamServices;
@@ -79,6 +80,8 @@ pub enum Event {
     StapleGone([u8; 32]),
     /// New results of CRL and ARI for the leaf certificate with this fingerprint. `None` if it is no longer checked.
     Revocation([u8; 32], Option<Arc<RevocationStatus>>),
+    /// The keys of the API server, or why they cannot be read.
+    ClusterIssuer(Result<Arc<ClusterIssuer>, String>),
     /// The result of opening a port of a Gateway. `None` if it was closed.
     Listening(gateways::GatewayPort, Option<Result<(), Arc<str>>>),
 }
@@ -121,6 +124,7 @@ pub struct Store {
     /// From the settings.
     backends_of_settings: Vec<ClusterKey>,
     zone_of_node: Option<Arc<str>>,
+    cluster_issuer: Option<Result<Arc<ClusterIssuer>, String>>,
     /// ConfigMaps with header fields for all routes, from the settings.
     header_maps: [Option<ObjectName>; 2],
     streams: Streams,
@@ -208,7 +212,12 @@ impl Store {
         self
     }
 
-    /// Whether any Ingress or route has a login by OpenID Connect, even if it is closed.
+    /// `None` unless the source asks an API server for it.
+    pub fn cluster_issuer(&self) -> Option<&Result<Arc<ClusterIssuer>, String>> {
+        self.cluster_issuer.as_ref()
+    }
+
+    /// Whether any Ingress, Gateway or route has a login by OpenID Connect, even if it is closed.
     pub fn has_logins(&self) -> bool {
         self.logins + self.gateways.logins > 0
     }
@@ -238,6 +247,10 @@ impl Store {
                     None => self.revocations.remove(&leaf),
                 };
                 self.changes.staples.insert(leaf);
+            }
+            Event::ClusterIssuer(issuer) => {
+                self.changes.all_hosts |= self.cluster_issuer.as_ref() != Some(&issuer);
+                self.cluster_issuer = Some(issuer);
             }
             Event::Listening(address, outcome) => {
                 self.changes.gateways |= self.gateways.set_listening(address, outcome);

@@ -13,6 +13,7 @@ pub mod path_patterns;
 pub mod references;
 pub mod streams;
 mod tls;
+pub mod tokens;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

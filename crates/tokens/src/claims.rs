@@ -59,6 +59,12 @@ impl Claims {
                 scopes.split_ascii_whitespace().map(Cow::from).collect()
             }
             Some(Value::Array(items)) => items.iter().filter_map(scalar).collect(),
+            // Zitadel lists the organizations under each role.
+            Some(Value::Object(roles))
+                if name.0.starts_with("urn:zitadel:") && name.0.ends_with(":roles") =>
+            {
+                roles.keys().map(Cow::from).collect()
+            }
             value => value.and_then(scalar).into_iter().collect(),
         }
     }
@@ -160,6 +166,10 @@ impl fmt::Debug for Claims {
 pub struct ClaimName(Box<str>);
 
 impl ClaimName {
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
     pub fn parse(text: &str) -> Option<Self> {
         let is_valid =
             (1..=MAX_NAME).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());

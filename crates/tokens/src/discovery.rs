@@ -1,12 +1,14 @@
 //! The document in which an issuer names its endpoints (OpenID Connect Discovery 1.0, section 3).
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::vendors;
 
 const MAX_URL: usize = 1024;
 
 /// The URL of the document of `issuer`.
 pub fn url_of(issuer: &str) -> String {
-    format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'))
+    format!("{}/.well-known/openid-configuration", vendors::location(issuer).trim_end_matches('/'))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,13 +19,20 @@ pub struct Metadata {
     pub token_endpoint: Option<String>,
     pub userinfo_endpoint: Option<String>,
     pub end_session_endpoint: Option<String>,
-    #[serde(default)]
+    /// RFC 7009.
+    pub revocation_endpoint: Option<String>,
+    #[serde(default, deserialize_with = "or_default")]
     pub token_endpoint_auth_methods_supported: Vec<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_default")]
     pub scopes_supported: Vec<String>,
     /// RFC 9207.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_default")]
     pub authorization_response_iss_parameter_supported: bool,
+}
+
+/// Go writes an empty list as null.
+fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
 /// Messages contain no text of the server.
@@ -33,14 +42,15 @@ pub enum MetadataError {
     Malformed,
     #[error("the document names another issuer: the two must be equal, also in a slash at the end")]
     Issuer,
-    #[error("an endpoint in the document is not a URL, or uses http although the issuer uses https")]
+    #[error("jwks_uri in the document is not a URL, or uses http although the issuer uses https")]
     Endpoint,
 }
 
 impl Metadata {
+    /// Leaves out an optional endpoint that is unusable: issuers without logins publish placeholders.
     pub fn from_json(document: &[u8], issuer: &str) -> Result<Self, MetadataError> {
-        let metadata: Self = serde_json::from_slice(document).map_err(|_| MetadataError::Malformed)?;
-        if metadata.issuer != issuer {
+        let mut metadata: Self = serde_json::from_slice(document).map_err(|_| MetadataError::Malformed)?;
+        if !vendors::may_publish(issuer, &metadata.issuer) {
             return Err(MetadataError::Issuer);
         }
         let is_valid = |url: &String| {
@@ -48,11 +58,16 @@ impl Metadata {
                 url.starts_with("https://") || (url.starts_with("http://") && issuer.starts_with("http://"));
             has_scheme && url.len() <= MAX_URL && url.bytes().all(|byte| byte.is_ascii_graphic())
         };
-        let Self { authorization_endpoint, token_endpoint, userinfo_endpoint, end_session_endpoint, .. } =
-            &metadata;
-        let optional = [authorization_endpoint, token_endpoint, userinfo_endpoint, end_session_endpoint];
-        let are_valid = is_valid(&metadata.jwks_uri) && optional.into_iter().flatten().all(is_valid);
-        if are_valid { Ok(metadata) } else { Err(MetadataError::Endpoint) }
+        for endpoint in [
+            &mut metadata.authorization_endpoint,
+            &mut metadata.token_endpoint,
+            &mut metadata.userinfo_endpoint,
+            &mut metadata.end_session_endpoint,
+            &mut metadata.revocation_endpoint,
+        ] {
+            endpoint.take_if(|url| !is_valid(url));
+        }
+        if is_valid(&metadata.jwks_uri) { Ok(metadata) } else { Err(MetadataError::Endpoint) }
     }
 
     /// The members that this type has.
@@ -83,7 +98,10 @@ mod tests {
             read("https://a.test", "http://a.test/k", "https://a.test/t"),
             Err(MetadataError::Endpoint)
         );
-        assert_eq!(read("https://a.test", "https://a.test/k", "javascript:a"), Err(MetadataError::Endpoint));
+        assert_eq!(
+            read("https://a.test", "https://a.test/k", "javascript:a").map(|it| it.token_endpoint),
+            Ok(None)
+        );
         assert_eq!(url_of("https://a.test/x/"), "https://a.test/x/.well-known/openid-configuration");
     }
 }

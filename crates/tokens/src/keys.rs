@@ -138,7 +138,9 @@ impl Key {
         let bytes = |name: &str| URL_SAFE_NO_PAD.decode(text(name)?.trim_end_matches('=')).ok();
         let may_verify =
             |operations: &Value| operations.as_array().is_some_and(|it| it.contains(&"verify".into()));
-        if key.get("use").is_some_and(|usage| usage != "sig") || !key.get("key_ops").is_none_or(may_verify) {
+        // The second is that of SPIFFE bundles.
+        let signs = |usage: &Value| usage == "sig" || usage == "jwt-svid";
+        if !key.get("use").is_none_or(signs) || !key.get("key_ops").is_none_or(may_verify) {
             return None;
         }
         let public = if text("kty")? == "RSA" {
@@ -220,8 +222,10 @@ mod tests {
             key[name] = value;
             key
         };
+        assert!(Key::from_json(&with("use", json!("jwt-svid"))).is_some());
         for key in [
             with("use", json!("enc")),
+            with("use", json!("x509-svid")),
             with("key_ops", json!(["encrypt"])),
             with("alg", json!("ECDH-ES")),
             with("alg", json!("ES384")),

@@ -66,6 +66,10 @@ impl ClaimRules {
         (1..=MAX_WORDS).contains(&words).then_some(Self(rules))
     }
 
+    pub fn names(&self, claim: &str) -> bool {
+        self.0.iter().any(|rule| rule.name.as_str() == claim)
+    }
+
     pub fn first_unmet(&self, claims: &Claims) -> Option<&ClaimRule> {
         self.0.iter().find(|rule| !rule.is_met_by(claims))
     }

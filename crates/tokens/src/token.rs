@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::claims::{Claims, items};
 use crate::keys::{Algorithm, KeySet};
+use crate::vendors;
 
 /// In bytes. An ID token with 100 groups has about 6,000.
 pub const MAX_TOKEN: usize = 32 * 1024;
@@ -116,6 +117,15 @@ impl<'a> Token<'a> {
     /// Use it only to select the keys.
     pub fn unverified_issuer(&self) -> Option<&str> {
         self.claims.text("iss")
+    }
+
+    pub fn unverified_audiences(&self) -> impl Iterator<Item = &str> {
+        self.claims.as_map().get("aud").into_iter().flat_map(items).filter_map(Value::as_str)
+    }
+
+    /// Its `iss`, if that stands for `issuer`. Not verified.
+    pub fn spelling_of(&self, issuer: &str) -> Option<&str> {
+        self.unverified_issuer().filter(|iss| vendors::names(issuer, iss, self.claims.text("tid")))
     }
 
     pub fn has_key_id(&self) -> bool {

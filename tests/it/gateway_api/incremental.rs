@@ -75,7 +75,11 @@ impl World {
                         .values()
                         .map(|it| format!("{id} {} {}", it.pattern, it.client_auth.is_some())),
                 );
-                lines.push(format!("{id} {:?}", listener.filters));
+                lines.push(format!(
+                    "{id} {:?} {:?}",
+                    listener.filters,
+                    listener.guards.as_ref().map(describe)
+                ));
             }
         }
         for host in ["a.example", "b.example"] {
@@ -117,6 +121,9 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
                 "gatewayClassName: portcullis, allowedListeners: {selector}, {listeners}, {frontend}"
             );
             yaml += &object("Gateway", name, &spec);
+            let annotations = "portcullis.dev/apply-to-routes: 'true', portcullis.dev/auth-secret: users, \
+                               portcullis.dev/auth-url: 'http://login.default.svc/'";
+            yaml += &object("Gateway", &format!("{name}, annotations: {{{annotations}}}"), &spec);
             yaml += &object("ListenerSet", "set", &format!("parentRef: {{name: {name}}}, {listeners}"));
         }
         let hosts = if host == "null" { "" } else { host };

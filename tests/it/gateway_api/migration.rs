@@ -122,7 +122,13 @@ fn converted_objects_respond_like_the_ingresses() {
             let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n");
             let [before, after, beside] = clients.each_mut().map(|client| {
                 let response = client.ask(&request);
-                let names: BTreeSet<_> = response.fields.0.iter().map(|(name, _)| name.clone()).collect();
+                let mut names: BTreeSet<_> = response.fields.0.iter().map(|(name, _)| name.clone()).collect();
+                // Browsers read these only in the response to a preflight request.
+                for name in ["allow-headers", "allow-methods", "max-age"] {
+                    names.remove(&format!("access-control-{name}"));
+                }
+                // ingress-nginx sends none with the redirect of from-to-www-redirect.
+                names.retain(|name| name != "strict-transport-security" || *host != "www.shop.example");
                 let certificate = is_tls.then(|| client.wire.certificate());
                 (
                     response.status,

@@ -49,16 +49,27 @@ impl Redis {
 
     /// Runs a script, and returns its result.
     pub fn eval(&self, script: &str) -> String {
+        self.call(&["EVAL", script, "0"])
+    }
+
+    pub fn call(&self, command: &[&str]) -> String {
         let mut client = Command::new(required::program("redis-cli", "redis-tools"));
-        let output =
-            client.args(["-p", &self.address.port().to_string(), "EVAL", script, "0"]).output().unwrap();
+        let output = client.args(["-p", &self.address.port().to_string()]).args(command).output().unwrap();
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 }
 
 fn spawn(folder: &TempDir, address: SocketAddr) -> Process {
     let mut server = Command::new(required::program("redis-server", "redis-server"));
-    let process = Process::spawn(server.arg("redis.conf").current_dir(folder).stdout(Stdio::null()));
+    let is_sentinel =
+        fs::read_to_string(folder.path().join("redis.conf")).unwrap().contains("sentinel monitor");
+    let process = Process::spawn(
+        server
+            .arg("redis.conf")
+            .args(is_sentinel.then_some("--sentinel"))
+            .current_dir(folder)
+            .stdout(Stdio::null()),
+    );
     eventually("the port of Redis", || TcpStream::connect(address).is_ok());
     process
 }

@@ -64,6 +64,34 @@ fn until_reported(gateway: &Gateway, text: &str) {
     eventually(text, || gateway.admin("/api/v1/diagnostics").contains(text));
 }
 
+/// With the password `sesame`.
+fn user_of_manual() -> String {
+    let mut lines = include_str!("../../../docs/rate-limits.md").lines();
+    lines.find(|line| line.starts_with("user portcullis ")).unwrap().replace("PASSWORD", "sesame")
+}
+
+/// Two replicas that log in as [`user_of_manual`].
+fn pair(backend: &Backend, server: &str) -> [Gateway; 2] {
+    let secret = "{apiVersion: v1, kind: Secret, metadata: {name: valkey}, \
+                  stringData: {username: portcullis, password: sesame}}";
+    let setup =
+        || setup(backend, server).manifest(secret).setting("rate-limit-server-secret: default/valkey");
+    [(); 2].map(|()| connected(setup().setting("rate-limit-server-timeout: 20s").start()))
+}
+
+/// Waits until the second replica knows of a client whose burst the first one has allowed.
+fn until_shared([first, second]: &[Gateway; 2], stage: &str) {
+    let mut clients = (0..).map(|number| format!("{stage}-{number}"));
+    eventually(stage, || {
+        let (client, before) = (clients.next().unwrap(), first.metric(COUNTED));
+        assert_eq!(burst(first, "daily", &client), BURST);
+        eventually("the batch", || first.metric(COUNTED) >= before + BURST as f64);
+        second.restart();
+        eventually("the connection", || second.metric(UP) == 1.0);
+        burst(second, "daily", &client) == 0
+    });
+}
+
 fn explained(gateway: &Gateway) -> String {
     gateway.api("explain?url=http://daily.example/").to_string()
 }
@@ -145,7 +173,7 @@ fn an_unusable_server_is_reported_without_any_request() {
     for (settings, text) in [
         ("maxmemory 1", "it is out of memory"),
         ("user default on nopass ~* +@all -zadd", "it denies a command"),
-        ("cluster-enabled yes\ncluster-port BUS", "it runs in cluster mode"),
+        ("cluster-enabled yes\ncluster-port BUS", "the cluster is down"),
     ] {
         let [bus] = portcullis::testing::ports::free_addresses();
         let redis =
@@ -205,12 +233,7 @@ fn tls_and_the_password_follow_the_secret() {
     let (backend, root) = (Backend::echo(), Authority::new("root"));
     let (server, client) =
         (root.leaf(&["localhost"]).issue(), root.leaf(&[]).common_name("gateway").for_clients().issue());
-    let manual = include_str!("../../../docs/rate-limits.md");
-    let user = manual
-        .lines()
-        .find(|line| line.starts_with("user portcullis "))
-        .unwrap()
-        .replace("PASSWORD", "sesame");
+    let user = user_of_manual();
     let redis = Redis::with(
         &format!(
             "port 0\ntls-port PORT\ntls-cert-file crt\ntls-key-file key\ntls-ca-cert-file ca\nuser default off\n{user}"
@@ -246,4 +269,75 @@ fn tls_and_the_password_follow_the_secret() {
     assert!(!shown.contains("sesame") && !shown.contains("simsim"), "{shown}");
 
     until_reported(&start("redis").manifest(&correct).start(), "start it with rediss://");
+}
+
+#[test]
+#[ignore = "requires redis-server: cargo xtask test it"]
+fn a_cluster_counts_wherever_the_slot_is() {
+    let (backend, buses) = (Backend::echo(), portcullis::testing::ports::free::<2>());
+    let nodes = buses.map(|bus| {
+        Redis::with(&format!("port PORT\ncluster-enabled yes\ncluster-port {bus}\n{}", user_of_manual()), &[])
+    });
+    let [seed, other] = &nodes;
+    other.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    seed.call(&["CLUSTER", "MEET", "127.0.0.1", &other.address.port().to_string(), &buses[1].to_string()]);
+    eventually("the cluster", || {
+        nodes.iter().all(|it| it.call(&["CLUSTER", "INFO"]).contains("cluster_state:ok"))
+    });
+    let gateways = pair(&backend, &format!("redis://127.0.0.1:1,{}", seed.address));
+    until_shared(&gateways, "before");
+
+    let (slot, id) = (seed.call(&["CLUSTER", "KEYSLOT", "{all}"]), seed.call(&["CLUSTER", "MYID"]));
+    seed.call(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &other.call(&["CLUSTER", "MYID"])]);
+    assert_eq!(seed.call(&["CLUSTER", "SETSLOT", &slot, "NODE", &id]), "OK");
+    eventually("the move", || other.call(&["EXISTS", "{all}"]).starts_with("MOVED"));
+    until_shared(&gateways, "after");
+    assert_ne!(seed.call(&["DBSIZE"]), "0");
+}
+
+#[test]
+#[ignore = "requires redis-server: cargo xtask test it"]
+fn a_cluster_outlasts_the_only_node_in_its_url() {
+    let (backend, buses) = (Backend::echo(), portcullis::testing::ports::free::<2>());
+    let [mut seed, other] = buses.map(|bus| {
+        let cluster = format!("cluster-enabled yes\ncluster-port {bus}\ncluster-require-full-coverage no");
+        Redis::with(&format!("port PORT\ncluster-node-timeout 600000\n{cluster}\n{}", user_of_manual()), &[])
+    });
+    other.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    seed.call(&["CLUSTER", "MEET", "127.0.0.1", &other.address.port().to_string(), &buses[1].to_string()]);
+    eventually("the cluster", || {
+        [&seed, &other].iter().all(|it| it.call(&["CLUSTER", "INFO"]).contains("cluster_slots_ok:16384"))
+            && other.call(&["CLUSTER", "INFO"]).contains("cluster_state:ok")
+    });
+    let gateways = pair(&backend, &format!("redis://{}", seed.address));
+    until_shared(&gateways, "before");
+    seed.stop();
+    other.call(&["ACL", "SETUSER", "portcullis", "-eval"]);
+    gateways.iter().for_each(|it| until_reported(it, "is unavailable"));
+    other.call(&["ACL", "SETUSER", "portcullis", "+eval"]);
+    eventually("the connections", || gateways.iter().all(|it| it.metric(UP) == 1.0));
+}
+
+#[test]
+#[ignore = "requires redis-server: cargo xtask test it"]
+fn replicas_follow_the_primary_that_a_sentinel_names() {
+    let (backend, user) = (Backend::echo(), user_of_manual());
+    let mut primary = Redis::with(&format!("port PORT\nrepl-diskless-sync-delay 0\n{user}"), &[]);
+    let address = format!("127.0.0.1 {}", primary.address.port());
+    let standby = Redis::with(&format!("port PORT\nreplicaof {address}\n{user}"), &[]);
+    eventually("the replication", || {
+        standby.call(&["INFO", "replication"]).contains("master_link_status:up")
+    });
+    let watch =
+        format!("port PORT\nsentinel monitor main {address} 1\nsentinel down-after-milliseconds main 1000");
+    let sentinel = Redis::with(&watch, &[]);
+    let gateways = pair(&backend, &format!("redis+sentinel://127.0.0.1:1,{}/main", sentinel.address));
+    until_shared(&gateways, "before");
+
+    eventually("the standby is known", || sentinel.call(&["SENTINEL", "REPLICAS", "main"]).contains("ok"));
+    primary.stop();
+    eventually("the failover", || standby.call(&["ROLE"]).starts_with("master"));
+    until_shared(&gateways, "after");
+    let misnamed = setup(&backend, &format!("redis+sentinel://{}/other", sentinel.address)).start();
+    until_reported(&misnamed, "know no primary of this name");
 }

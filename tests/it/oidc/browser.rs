@@ -9,6 +9,8 @@ use serde_json::Value;
 
 use super::provider::Provider;
 
+pub const LOGOUT: &str = "/.portcullis/logout";
+
 #[derive(Clone)]
 pub struct Browser {
     pub address: SocketAddr,
@@ -27,8 +29,13 @@ impl Browser {
 
     /// Each line of `fields` ends with CRLF.
     pub fn request(&self, method: &str, target: &str, fields: &str) -> String {
-        let cookies: String =
-            self.cookies.iter().map(|(name, value)| format!("Cookie: {name}={value}\r\n")).collect();
+        let is_sent = |(name, _): &(&String, &String)| !name.starts_with("__Secure-") || target == LOGOUT;
+        let cookies: String = self
+            .cookies
+            .iter()
+            .filter(is_sent)
+            .map(|(name, value)| format!("Cookie: {name}={value}\r\n"))
+            .collect();
         format!("{method} {target} HTTP/1.1\r\nHost: {}\r\n{fields}{cookies}\r\n", self.host)
     }
 
@@ -37,7 +44,11 @@ impl Browser {
         for line in response.fields.all("set-cookie") {
             let (pair, attributes) = line.split_once(';').unwrap();
             let (name, value) = pair.split_once('=').unwrap();
-            assert!(attributes.ends_with("; Path=/; Secure; HttpOnly; SameSite=Lax"), "{line}");
+            let path = if name.starts_with("__Secure-") { LOGOUT } else { "/" };
+            assert!(
+                attributes.ends_with(&format!("; Path={path}; Secure; HttpOnly; SameSite=Lax")),
+                "{line}"
+            );
             if attributes.contains("Max-Age=0;") {
                 self.cookies.remove(name);
             } else if pair.len() <= 4096 {

@@ -102,8 +102,9 @@ fn an_error_page_gets_neither_code_nor_cookie() {
     let pages = namespace("shop").service("pages", &[site.backend.address()]);
     let (_gateway, mut browser) = visit(site.setup(&[&route]).manifest(yaml(&pages)));
     let callback = browser.authorize(&site.provider, "/", &ann());
+    let mut without_session = browser.clone();
     assert_eq!(browser.open(&callback).status, 302);
-    browser.open(&callback);
+    without_session.open(&callback);
     browser.send("GET", "/", "");
     let requests = site.backend.requests();
     assert_eq!(requests.iter().map(|it| it.field("x-code").unwrap()).collect::<Vec<_>>(), ["400", "403"]);

@@ -31,6 +31,11 @@ pub struct State {
     /// By code: the authorization request and the claims.
     grants: HashMap<String, (HashMap<String, String>, Value)>,
     codes: usize,
+    /// The claims by refresh token. Each counts once, and removing it disables its user.
+    pub refresh_tokens: HashMap<String, Value>,
+    /// The client is registered for `client_secret_post`.
+    pub refuses_basic: bool,
+    pub renews_id_token: bool,
 }
 
 impl Provider {
@@ -43,6 +48,9 @@ impl Provider {
             userinfo: json!({"sub": "u1"}),
             grants: HashMap::new(),
             codes: 0,
+            refresh_tokens: HashMap::new(),
+            refuses_basic: false,
+            renews_id_token: true,
         }));
         let shared = state.clone();
         let server = Backend::on_request(move |request, wire| {
@@ -91,16 +99,22 @@ impl Provider {
 impl State {
     fn respond(&mut self, request: &Request) -> Option<(u16, String)> {
         let issuer = format!("http://{}", request.field("host")?);
+        let discovery = "/.well-known/openid-configuration";
         let (status, body) = match &*request.target {
             _ if self.is_down => return None,
-            "/.well-known/openid-configuration" => {
+            path if path.ends_with(discovery) => {
                 let document = json!({
                     "issuer": issuer, "jwks_uri": format!("{issuer}/keys"),
                     "authorization_endpoint": format!("{issuer}/auth"), "token_endpoint": format!("{issuer}/token"),
                     "userinfo_endpoint": format!("{issuer}/me"), "end_session_endpoint": format!("{issuer}/end"),
+                    "revocation_endpoint": format!("{issuer}/revoke"),
                     "authorization_response_iss_parameter_supported": true,
                 });
                 (200, merged(document, &self.metadata))
+            }
+            "/revoke" => {
+                self.refresh_tokens.remove(&parameters(str::from_utf8(&request.body).unwrap())["token"]);
+                (200, json!({}))
             }
             "/keys" => return Some((200, self.signer.key_set())),
             "/token" => {
@@ -122,18 +136,32 @@ impl State {
             let (id, secret) = pair.split_once(':').unwrap();
             sent.extend(parameters(&format!("client_id={id}&client_secret={secret}")));
         }
-        if [&sent["client_id"], &sent["client_secret"]] != [CLIENT_ID, CLIENT_SECRET] {
+        if [&sent["client_id"], &sent["client_secret"]] != [CLIENT_ID, CLIENT_SECRET]
+            || self.refuses_basic && request.field("authorization").is_some()
+        {
             return Err("invalid_client");
+        }
+        if sent["grant_type"] == "refresh_token" {
+            let claims = self.refresh_tokens.remove(&sent["refresh_token"]).ok_or("invalid_grant")?;
+            let mut tokens = self.issue(merged(claims, &json!({"nonce": null})));
+            if !self.renews_id_token {
+                tokens["id_token"].take();
+            }
+            return Ok(tokens);
         }
         let (requested, claims) = self.grants.remove(&sent["code"]).ok_or("invalid_grant")?;
         let challenge = BASE64URL_NOPAD.encode(digest(&SHA256, sent["code_verifier"].as_bytes()).as_ref());
         if (&challenge, &sent["redirect_uri"]) != (&requested["code_challenge"], &requested["redirect_uri"]) {
             return Err("invalid_grant");
         }
+        Ok(self.issue(claims))
+    }
+
+    fn issue(&mut self, claims: Value) -> Value {
         let id_token = self.forger.as_ref().unwrap_or(&self.signer).sign(&claims);
-        Ok(
-            json!({"id_token": id_token, "access_token": "access-token", "refresh_token": "refresh-token", "expires_in": 0}),
-        )
+        let refresh_token = format!("refresh-token-{}", fastrand::u64(..));
+        self.refresh_tokens.insert(refresh_token.clone(), claims);
+        json!({"id_token": id_token, "access_token": "access-token", "refresh_token": refresh_token, "expires_in": 0})
     }
 }
 

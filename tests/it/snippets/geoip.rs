@@ -69,3 +69,32 @@ fn a_database_beyond_the_memory_is_not_read() {
     let gateway = start(&backend, folder.path());
     assert!(gateway.api("diagnostics").to_string().contains("a third of the memory limit"));
 }
+
+#[test]
+fn a_damaged_search_tree_replaces_no_good_database() {
+    let (backend, folder) = (Backend::echo(), tempfile::tempdir().unwrap());
+    write(folder.path(), "AQ");
+    let (gateway, path) = (start(&backend, folder.path()), folder.path().join("GeoLite2-Country.mmdb"));
+    let mut damaged = fs::read(&path).unwrap();
+    damaged[..16].fill(0);
+    fs::write(path, damaged).unwrap();
+    eventually("the damage is reported", || is_reported(&gateway));
+    assert_eq!(state(&gateway), ([403, 200], "<AQ>".to_owned()));
+}
+
+#[test]
+fn a_typo_on_the_way_to_a_guard_closes_it() {
+    let (backend, folder) = (Backend::echo(), tempfile::tempdir().unwrap());
+    write(folder.path(), "AQ");
+    let file = folder.path().join("GeoLite2-Country.mmdb");
+    for (definition, assignment) in [
+        ("map $c $is_banned { AQ 1; }".to_owned(), "set $c $geoip2_contry_code;"),
+        (format!("geoip2 {} {{ $is_banned defualt=1 country iso_code; }}", file.display()), ""),
+    ] {
+        let gateway =
+            serve(&backend, ingress("guarded", "configuration-snippet", "if ($is_banned) { return 403; }"))
+                .setting(&format!("http-snippet: '{definition}'\nserver-snippet: '{assignment}'"))
+                .start();
+        assert_eq!(answer(&gateway, "guarded.example", "/", "").0, 503, "{definition}");
+    }
+}

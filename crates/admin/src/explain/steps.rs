@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::CONTENT_LENGTH;
+use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::Certificate;
 use portcullis_proxy::dry_run::{Admission, Forwarding, LocalResponse, Routing};
 use portcullis_settings::snippets::access_rules::Satisfy;
@@ -13,8 +15,9 @@ use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::clusters::balancing::ZoneHints;
 use portcullis_snapshot::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::endpoint_health::FailureKind;
+use portcullis_snapshot::from_gateway::StatedDefault;
 use portcullis_snapshot::gateways::Listener;
-use portcullis_snapshot::hosts::{Route, RoutePolicy};
+use portcullis_snapshot::hosts::{Route, RouteAction, RoutePolicy};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::HandshakeError;
 use serde::Serialize;
@@ -147,7 +150,10 @@ impl<'a> Steps<'a> {
 
     /// Returns the status, if the gateway determines it.
     pub fn request(&mut self, routing: &Routing) -> Option<StatusCode> {
-        let Routing { listener_filters, route, admission, outcome } = routing;
+        let Routing { of_gateway, listener_filters, route, admission, outcome } = routing;
+        if let Some(status) = self.gateway(of_gateway.as_ref(), outcome.as_ref().err()) {
+            return Some(status);
+        }
         if let Some(status) =
             self.filters("listener", listener_filters.as_ref().and_then(|it| it.services.as_deref()), true)
         {
@@ -155,7 +161,10 @@ impl<'a> Steps<'a> {
         }
         let shares = route.as_ref().map(|route| self.shares_of(route)).unwrap_or_default();
         match (shares.first(), outcome) {
-            (Some(first), _) => self.route(first, &shares),
+            (Some(first), _) => {
+                self.route(first, &shares);
+                self.defaults(first);
+            }
             (None, Ok(_)) => self.no_route(State::Degraded),
             (None, Err(response)) if response.reason == Reason::NoRoute => self.no_route(State::Fails),
             (None, Err(_)) => {}
@@ -180,6 +189,47 @@ impl<'a> Steps<'a> {
                 Some(self.local_response(&shares, refusal))
             }
             (Err(response), _) => Some(self.local_response(&shares, refusal.unwrap_or(response))),
+        }
+    }
+
+    /// Describes the guards of the Gateway. Returns the status if they refuse the request.
+    fn gateway(
+        &mut self,
+        admission: Option<&Admission>,
+        response: Option<&LocalResponse>,
+    ) -> Option<StatusCode> {
+        let guards = self.listener?.guards.as_ref()?;
+        let (object, first) = (ObjectRef::new(guards.kind, &guards.ingress).to_string(), self.list.len());
+        if let RouteAction::Refuse(annotation) = guards.action {
+            let text =
+                format!("The annotation {annotation} closes all routes. portcullis problems says why.");
+            self.add(Stage::Access, State::Fails, text);
+        } else if admission.is_some() || response.is_some_and(|it| it.reason == Reason::SourceDenied) {
+            self.access_rules(&guards.policy, admission.is_some_and(|it| it.authenticates));
+        }
+        for step in self.list.iter_mut().skip(first) {
+            step.object = Some(object.clone());
+        }
+        if admission?.providers.iter().any(|provider| self.checks.lacks_keys(provider)) {
+            return Some(self.fail(Reason::ProviderUnavailable));
+        }
+        Some(self.local_response(&[], admission?.refusal.as_ref()?))
+    }
+
+    /// Says where the options come from for which the Gateway has a default.
+    fn defaults(&mut self, served: &ServedRoute) {
+        let Some(from) = &served.route.policy.from_gateway else { return };
+        for StatedDefault { annotation, value, is_overridden } in &from.defaults {
+            let (text, object) = match (is_overridden, Short(value)) {
+                (true, value) => {
+                    (format!("The route overrides {annotation}: {value} of its Gateway."), served.owner())
+                }
+                (false, value) => (
+                    format!("{annotation}: {value} is a default of the Gateway."),
+                    ObjectRef::new(Kind::Gateway, &from.gateway),
+                ),
+            };
+            self.add_about(Stage::Route, text, Some(object.to_string()));
         }
     }
 

@@ -15,7 +15,7 @@ use portcullis_snapshot::client_auth::ClientAuth;
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_snapshot::conditions::Conditions;
 use portcullis_snapshot::gateways::{Listener, ListenerMode, SiteKey};
-use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction};
+use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::paths::PathMatch;
 use portcullis_telemetry::route_stats::Counters;
 use serde::Serialize;
@@ -271,10 +271,16 @@ impl ServedRoute {
 
     /// Whether it depends on an identity provider or on the server for shared rate limits.
     pub(super) fn needs_external_server(&self) -> bool {
-        let policy = &self.route.policy;
-        policy.authentication.token().is_some()
-            || policy.authentication.oidc().is_some()
-            || policy.limits.as_ref().is_some_and(|limits| limits.has_shared_rate())
+        self.policies().any(|policy| {
+            policy.authentication.providers().next().is_some()
+                || policy.limits.as_ref().is_some_and(|limits| limits.has_shared_rate())
+        })
+    }
+
+    /// That with the guards of its Gateway, and its own.
+    pub fn policies(&self) -> impl Iterator<Item = &RoutePolicy> {
+        let own = &*self.route.policy;
+        own.of_gateway().map(|(_, guards)| guards).into_iter().chain([own])
     }
 
     pub fn conditions(&self) -> Option<&Conditions> {

@@ -333,6 +333,7 @@ impl HostBuilder<'_, '_> {
             _ => candidate
                 .route
                 .http_restriction()
+                .or_else(|| target.listener.for_routes.as_ref()?.http_restriction())
                 .or_else(|| snippets::restricting_setting(&self.snapshot.settings)),
         };
         let proxy_header =

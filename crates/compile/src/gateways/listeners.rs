@@ -15,6 +15,7 @@ use portcullis_tls::policy::TlsPolicy;
 use super::addresses::Placement;
 use super::assessments::{ConditionResult, GatewayProblem, PENDING};
 use super::certificates::{Certificates, authorities};
+use super::for_routes::CheckedForRoutes;
 use super::listener_certificates::ListenerCertificates;
 pub(super) use super::listener_id::ListenerId;
 use super::protocol::{Protocol, protocol};
@@ -31,6 +32,8 @@ pub(super) struct CheckedListener {
     pub kinds: Vec<Kind>,
     pub certificates: Certificates,
     pub clients: Option<Arc<Clients>>,
+    /// The annotations of the Gateway.
+    pub for_routes: Option<Arc<CheckedForRoutes>>,
     /// With the outcome of resolving their Services.
     pub filters: Option<(Arc<ListenerFilters>, ConditionResult)>,
     /// Fields that are not understood and could restrict access. The listener keeps its hostname, and serves nothing.
@@ -77,6 +80,7 @@ impl CheckedListener {
             kinds: protocol.into_iter().flat_map(Protocol::route_kinds).filter(is_listed).collect(),
             certificates: Certificates::NONE,
             clients: None,
+            for_routes: None,
             filters: None,
             closed_by: None,
             contested_by: None,

@@ -21,6 +21,7 @@ use super::auth_filters::AuthServices;
 use super::backend_tls::TlsPolicies;
 use super::certificates::Certificates;
 use super::conflicts;
+use super::for_routes::CheckedForRoutes;
 use super::listener_certificates::{Inherited, ListenerCertificates};
 use super::listeners::{CheckedListener, Clients, is_allowed};
 use super::protocol::Protocol;
@@ -47,6 +48,7 @@ pub(super) struct CheckedGateway {
     pub placement: Result<Placement, GatewayProblem>,
     /// Presented to backends with a BackendTLSPolicy.
     pub client_certificate: Certificates,
+    pub for_routes: Option<Arc<CheckedForRoutes>>,
 }
 
 impl Parent {
@@ -71,7 +73,7 @@ impl Parent {
     /// Whether a route compiles to the same result with both.
     pub fn routes_like(&self, other: &Self) -> bool {
         fn relevant(listener: &CheckedListener) -> impl PartialEq {
-            (&listener.spec, &listener.sites, &listener.clients, &listener.closed_by)
+            (&listener.spec, &listener.sites, &listener.clients, &listener.closed_by, &listener.for_routes)
         }
         self.gateway_name() == other.gateway_name()
             && self.since() == other.since()
@@ -183,12 +185,20 @@ impl Checker<'_> {
             spec: spec.clone(),
             placement: accepted.clone().and_then(|()| addresses.place(spec)),
             client_certificate: client_certificate.unwrap_or(Certificates::NONE),
+            for_routes: self.for_routes(spec),
         });
         let (object, mut clients) = (owner(Kind::Gateway, &spec.metadata), BTreeMap::new());
         let own = self.parent(object, spec.generation, &gateway, accepted, &spec.listeners, &mut clients);
         let sets = store.gateways().sets_of(name).into_iter();
         let sets: Vec<_> = sets.map(|set| self.set(set, &own, &mut clients)).collect();
         once(own).chain(sets).map(|it| ((it.object.kind, it.object.name.clone()), it)).collect()
+    }
+
+    /// An unchanged result keeps its address, on which the caches of verified tokens depend.
+    fn for_routes(&self, gateway: &Gateway) -> Option<Arc<CheckedForRoutes>> {
+        let new = CheckedForRoutes::new(gateway.for_routes.as_ref()?, self.store, &self.snapshot.settings);
+        let previous = self.previous_gateway(gateway).and_then(|it| it.for_routes.clone());
+        Some(previous.filter(|it| **it == new).unwrap_or_else(|| new.into()))
     }
 
     fn set(&self, set: &ListenerSet, of: &Parent, clients: &mut BTreeMap<u16, Arc<Clients>>) -> Parent {
@@ -244,6 +254,7 @@ impl Checker<'_> {
             gateway.spec.not_understood.as_ref().map(|fields| format!("In the Gateway, {fields}"));
         let fields = spec.not_understood.as_deref().or(of_gateway.as_deref());
         listener.closed_by = fields.map(|it| GatewayProblem::not_understood(it, "the listener is closed"));
+        listener.for_routes = gateway.for_routes.clone();
         listener.check_certificates(served);
         if !spec.filters.is_empty() {
             let (tls, client_certificate) = (&mut *self.tls.borrow_mut(), gateway.client_certificate.first());

@@ -1,6 +1,6 @@
 //! Compiles one match of a rule into a route: settings first, then annotations, then filters.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
@@ -20,6 +20,7 @@ use portcullis_telemetry::route_stats::RouteStats;
 
 use super::auth_filters::AuthServices;
 use super::backend_tls::TlsPolicies;
+use super::for_routes::CheckedForRoutes;
 use super::listeners::CheckedListener;
 use super::{backends, redirects, weights};
 use crate::derived::{Change, Derived, Identity};
@@ -61,6 +62,8 @@ pub(super) struct RouteBuilder<'a> {
     snapshot: &'a Snapshot,
     policies: RoutePolicies<'a>,
     tls: TlsPolicies,
+    /// By the effects of the route, and the annotations of the Gateway.
+    with_defaults: HashMap<[Identity; 2], Arc<Effects>>,
 }
 
 impl<'a> RouteBuilder<'a> {
@@ -68,7 +71,7 @@ impl<'a> RouteBuilder<'a> {
         let settings = &snapshot.settings;
         let defaults = PolicyDefaults::new(store, settings, RouteDefaults::of_gateway_api(settings));
         let policies = RoutePolicies::new(store, settings, defaults);
-        Self { store, snapshot, policies, tls: TlsPolicies::default() }
+        Self { store, snapshot, policies, tls: TlsPolicies::default(), with_defaults: HashMap::new() }
     }
 
     pub fn with_refusal(&mut self, effects: &Arc<Effects>) -> (Arc<RoutePolicy>, Option<&'static str>) {
@@ -129,6 +132,13 @@ impl<'a> RouteBuilder<'a> {
         built
     }
 
+    fn with_defaults(&mut self, route: &GatewayRoute, gateway: &Arc<CheckedForRoutes>) -> Arc<Effects> {
+        let known = self.with_defaults.entry([Identity::of(route.effects()), Identity::of(gateway)]);
+        known
+            .or_insert_with(|| route.effects().under(gateway.effects(), route.own_annotations()).into())
+            .clone()
+    }
+
     /// Also returns the annotation that closes the route.
     fn policy(
         &mut self,
@@ -139,7 +149,17 @@ impl<'a> RouteBuilder<'a> {
         // `migrate` writes some paths of Ingresses as regular expressions.
         let text = &matched.path.trim_start_matches("(?i:").replace("\\.", ".").replace("\\-", "-");
         let (effects, path) = (route.effects(), RulePath { text, pattern: matched.pattern.as_ref() });
+        let of_gateway = target.listener.for_routes.as_ref();
+        let effects =
+            &of_gateway.map_or_else(|| effects.clone(), |gateway| self.with_defaults(route, gateway));
         let (mut policy, mut own_refusal) = self.policies.for_path(effects, path, false);
+        if let Some(gateway) = of_gateway {
+            let change = Change::FromGateway(Identity::of(effects));
+            let describe =
+                |policy: &mut RoutePolicy| policy.from_gateway = Some(gateway.describe_for(route).into());
+            self.derived().change(&mut policy, change, describe);
+            own_refusal = own_refusal.or(gateway.refusal());
+        }
         if !route.is_http() {
             self.policies.remove_global_auth(&mut policy, &mut own_refusal, effects);
         }

@@ -101,6 +101,7 @@ impl Compiled {
             backends: routes.backends.clone(),
             ceded: (!routes.ceded.is_empty())
                 .then(|| routes.ceded.keys().map(|it| (it.clone(), ())).collect()),
+            guards: listener.for_routes.as_ref().and_then(|it| it.guards().cloned()),
             filters: listener.filters.as_ref().map(|(filters, _)| filters.clone()),
         };
         self.set_listener(listener, Some(served.into()));

@@ -96,7 +96,9 @@ impl Compiled {
         }
         let diagnostics =
             assessment.iter().flat_map(|it| about_parent(&object, &it.conditions, &it.listeners));
-        let diagnostics = diagnostics.chain(warning).collect();
+        let of_annotations =
+            parent.and_then(|it| it.gateway.for_routes.as_ref()).map(|it| it.diagnostics.clone());
+        let diagnostics = diagnostics.chain(warning).chain(of_annotations.unwrap_or_default()).collect();
         self.report.set(Subject::Object(object), diagnostics);
         if differs(&self.gateways.assessments.gateways, name, assessment.as_ref()) {
             state::set(&mut self.assessments().gateways, name, assessment);
@@ -118,6 +120,7 @@ impl Compiled {
         {
             diagnostics.extend(about_route(&object, assessment));
             diagnostics.extend(self.about_annotations(store, route));
+            diagnostics.extend(self.about_guards_of_gateway(&object, route));
             diagnostics.extend(store.refusal(key).or_else(|| store.removed_guard(key)));
         } else if let Some(route) = route {
             let is_shared = self.snapshot.settings.source.capabilities().shared;
@@ -153,6 +156,23 @@ impl Compiled {
             object.clone(),
             "spec.parentRefs",
             "ParentNotServed",
+            message,
+        ))
+    }
+
+    fn about_guards_of_gateway(&self, object: &ObjectRef, route: &GatewayRoute) -> Option<Diagnostic> {
+        let attachments = self.gateways.routes.get(&route.key()).filter(|_| !route.is_http())?;
+        let mut parents = attachments.iter().filter_map(|it| self.gateways.parents.get(&it.listener.parent));
+        let (gateway, name) = parents
+            .find_map(|it| Some((it.gateway_name(), it.gateway.for_routes.as_ref()?.http_restriction()?)))?;
+        let message = format!(
+            "The annotation {name} of Gateway {gateway} requires HTTP, so connections are closed: use another Gateway."
+        );
+        Some(Diagnostic::new(
+            Severity::Error,
+            object.clone(),
+            "spec.parentRefs",
+            "UnsupportedAnnotation",
             message,
         ))
     }

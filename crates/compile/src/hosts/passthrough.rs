@@ -96,7 +96,9 @@ impl Hosts<'_> {
                 found.push(about(set, self.settings, Severity::Warning, "PassthroughWithoutRoot", message));
                 continue;
             };
-            let closed_by = closed_by(host, route);
+            let script =
+                if set.effects.snippet.is_some() { "configuration-snippet" } else { "location-snippet" };
+            let closed_by = closed_by(host, route, script);
             if let Some(annotation) = closed_by {
                 let message = format!(
                     "TLS connections for host {} are closed: {annotation} restricts access, and cannot be enforced for \
@@ -125,8 +127,8 @@ fn root<'a>(routes: &'a PathMap<Arc<Route>>, namespace: &str) -> Option<&'a Arc<
     of_root(PathMatch::Prefix).filter(is_served).or_else(|| of_root(PathMatch::Exact).filter(is_served))
 }
 
-/// An annotation that restricts access to `route` by more than the client address.
-fn closed_by(host: &Host, route: &Route) -> Option<&'static str> {
+/// An annotation that restricts access to `route` by more than the client address. `script` names its snippet.
+fn closed_by(host: &Host, route: &Route, script: &'static str) -> Option<&'static str> {
     let annotation = |guard, of_script| match guard {
         Guard::Closed(annotation) => Some(annotation),
         Guard::ClientCertificate(_) => Some("auth-tls-secret"),
@@ -136,7 +138,7 @@ fn closed_by(host: &Host, route: &Route) -> Option<&'static str> {
         Guard::Filter(_) | Guard::Answer(_) => Some(SSL_PASSTHROUGH),
         Guard::Addresses(_) | Guard::Rate(_) => None,
     };
-    let own = route.guards().find_map(|guard| annotation(guard, "configuration-snippet"));
+    let own = route.guards().find_map(|guard| annotation(guard, script));
     own.or_else(|| host.guards().find_map(|guard| annotation(guard, "server-snippet")))
 }
 

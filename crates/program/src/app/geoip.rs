@@ -86,8 +86,8 @@ fn read(path: &Path, copy: Option<&Path>, room: u64) -> io::Result<(Arc<Database
     }
     let bytes = fs::read(path)?;
     let staged = copy.and_then(Path::parent).map(|folder| state_files::stage(folder, &bytes));
-    let invalid = |_| io::Error::new(io::ErrorKind::InvalidData, "it is no complete MaxMind database");
-    let database = Database::parse(bytes).map_err(invalid)?;
+    let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
+    let database = Database::parse(bytes, path).map_err(invalid)?;
     if let Some((staged, copy)) = staged.zip(copy)
         && let Err(error) = staged.and_then(|staged| Ok(staged.persist(copy)?))
     {

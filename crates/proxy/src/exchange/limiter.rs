@@ -73,7 +73,7 @@ pub enum ExceededLimit {
     Global(Duration),
 }
 
-/// The Ingress or route whose annotations state a limit.
+/// The Ingress, route or Gateway whose annotations state a limit.
 #[derive(Clone, Copy, Hash)]
 pub struct LimitedObject<'a> {
     kind: Kind,
@@ -83,6 +83,10 @@ pub struct LimitedObject<'a> {
 impl<'a> LimitedObject<'a> {
     pub fn of(route: &'a Route) -> Self {
         Self { kind: route.kind, name: &route.ingress }
+    }
+
+    pub fn gateway(name: &'a ObjectName) -> Self {
+        Self { kind: Kind::Gateway, name }
     }
 }
 
@@ -97,6 +101,18 @@ struct Count<'a> {
 pub struct Slot {
     limiter: Arc<Limiter>,
     key: u64,
+    /// That of the Gateway.
+    outer: Option<Box<Self>>,
+}
+
+impl Slot {
+    /// Makes `held` count for `new` too.
+    pub fn add(held: &mut Option<Self>, new: Option<Self>) {
+        if let Some(mut new) = new {
+            new.outer = held.take().map(Box::new);
+            *held = Some(new);
+        }
+    }
 }
 
 impl Default for Limiter {
@@ -272,7 +288,7 @@ impl Limiter {
             return None;
         }
         *count += 1;
-        Some(Slot { limiter: self.clone(), key })
+        Some(Slot { limiter: self.clone(), key, outer: None })
     }
 
     fn running(&self, key: u64) -> Option<&Shard> {

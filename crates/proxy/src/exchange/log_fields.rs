@@ -253,7 +253,9 @@ impl NamedValues for LogFields {
     fn variable(&self, name: &str) -> &[u8] {
         let is_withheld = match strip_prefix(name, "cookie_") {
             Some(cookie) => {
-                strip_prefix(cookie, own_cookies::PREFIX).is_some()
+                [own_cookies::PREFIX, own_cookies::PATH_PREFIX]
+                    .iter()
+                    .any(|it| strip_prefix(cookie, it).is_some())
                     || matches!(self.value(&COOKIE), None | Some(LoggedValue::Withheld))
             }
             None => self.is_query_withheld && reads_query(name),

@@ -13,17 +13,29 @@ use portcullis_base::fields::{Fields, Value};
 /// Browsers accept such a cookie only over HTTPS and from the host itself, not from another one of its domain.
 pub const PREFIX: &str = "__Host-portcullis-";
 
-static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PREFIX));
+/// For cookies that browsers send only to one path, which [`PREFIX`] does not allow.
+pub const PATH_PREFIX: &str = "__Secure-portcullis-";
+
+static FINDERS: LazyLock<[Finder<'static>; 2]> = LazyLock::new(|| [PREFIX, PATH_PREFIX].map(Finder::new));
 
 /// Whether a `Cookie` field may have one.
 pub fn are_in(field: Value<'_>) -> bool {
-    FINDER.find(field.as_bytes()).is_some()
+    has_any(field.as_bytes())
+}
+
+fn has_any(field: &[u8]) -> bool {
+    FINDERS.iter().any(|finder| finder.find(field).is_some())
 }
 
 /// The cookies of the login in a `Cookie` field: the name after [`PREFIX`], and the value.
 pub fn of(field: Value<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
-    pairs(field.as_bytes()).filter_map(|pair| {
-        let pair = pair.strip_prefix(PREFIX.as_bytes())?;
+    with_prefix(field, PREFIX)
+}
+
+#[inline]
+pub fn with_prefix<'a>(field: Value<'a>, prefix: &'static str) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+    pairs(field.as_bytes()).filter_map(move |pair| {
+        let pair = pair.strip_prefix(prefix.as_bytes())?;
         let (name, value) = pair.split_at_checked(memchr::memchr(b'=', pair)?)?;
         Some((name, value.get(1..)?))
     })
@@ -36,12 +48,14 @@ pub fn others(field: Value<'_>) -> Option<HeaderValue> {
 
 /// The value of a `Cookie` field, unchanged if it has no cookie of the login.
 pub fn without(field: &[u8]) -> Cow<'_, [u8]> {
-    if FINDER.find(field).is_some() { join_others(field).into() } else { field.into() }
+    if has_any(field) { join_others(field).into() } else { field.into() }
 }
 
 fn join_others(field: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
-    for pair in pairs(field).filter(|pair| !pair.is_empty() && !pair.starts_with(PREFIX.as_bytes())) {
+    let is_own =
+        |pair: &[u8]| pair.starts_with(PREFIX.as_bytes()) || pair.starts_with(PATH_PREFIX.as_bytes());
+    for pair in pairs(field).filter(|pair| !pair.is_empty() && !is_own(pair)) {
         if kept.is_empty() {
             kept.reserve(field.len());
         } else {
@@ -78,8 +92,14 @@ pub struct SetCookies(pub Vec<HeaderValue>);
 impl SetCookies {
     /// `name` follows [`PREFIX`]. A lifetime of 0 deletes the cookie.
     pub fn add(&mut self, name: &str, value: &str, seconds: u64) {
+        self.add_for("/", name, value, seconds);
+    }
+
+    /// `name` follows [`PATH_PREFIX`], unless the path is `/`.
+    pub fn add_for(&mut self, path: &str, name: &str, value: &str, seconds: u64) {
+        let prefix = if path == "/" { PREFIX } else { PATH_PREFIX };
         let line =
-            format!("{PREFIX}{name}={value}; Max-Age={seconds}; Path=/; Secure; HttpOnly; SameSite=Lax");
+            format!("{prefix}{name}={value}; Max-Age={seconds}; Path={path}; Secure; HttpOnly; SameSite=Lax");
         self.0.extend(HeaderValue::try_from(line));
     }
 }

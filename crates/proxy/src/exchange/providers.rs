@@ -14,6 +14,8 @@ use portcullis_tokens::keys::KeySet;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::renewals::Renewals;
+
 /// The age at which documents are fetched again, in the background.
 const REFRESH: u64 = 300;
 /// The age from which a request waits for that, because the issuer may have withdrawn a key long ago.
@@ -69,11 +71,12 @@ pub struct Providers {
     table: Mutex<Table>,
     /// For fetches of documents, by namespace.
     pub fetches: FairSlots<Arc<str>>,
+    pub renewals: Renewals,
 }
 
 impl Default for Providers {
     fn default() -> Self {
-        Self { table: Mutex::default(), fetches: FairSlots::new(64, 8, 1024) }
+        Self { table: Mutex::default(), fetches: FairSlots::new(64, 8, 1024), renewals: Renewals::default() }
     }
 }
 

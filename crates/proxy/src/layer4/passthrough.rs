@@ -16,7 +16,7 @@ use portcullis_telemetry::reasons::{Cause, Reason};
 
 use super::{Client, RelayTarget, relay};
 use crate::client::stream::ClientStream;
-use crate::exchange::limiter::LimitedObject;
+use crate::exchange::limiter::{LimitedObject, Slot};
 use crate::exchange::record::Record;
 use crate::pipeline::shared::Pipeline;
 
@@ -66,13 +66,16 @@ pub fn admit<'a>(
     if passthrough.closed_by.is_some() || !settings.settings.unenforced_restrictions.is_empty() {
         return Err((StatusCode::SERVICE_UNAVAILABLE, Reason::UnsupportedProtection));
     }
-    let is_listed = route.policy.sources.as_ref().is_none_or(|sources| sources.admit(source));
-    if settings.blocked.contains(source) || !is_listed {
-        return Err((StatusCode::FORBIDDEN, Reason::SourceDenied));
-    }
-    if let Some(limits) = &route.policy.limits {
-        let slot = pipeline.limiter.admit(limits, LimitedObject::of(route), source, record.started());
-        record.slot = slot.map_err(|exceeded| (exceeded.status(&settings.settings), exceeded.reason()))?;
+    let of_gateway = route.policy.of_gateway().map(|(name, guards)| (LimitedObject::gateway(name), guards));
+    for (object, policy) in of_gateway.into_iter().chain([(LimitedObject::of(route), &*route.policy)]) {
+        let is_listed = policy.sources.as_ref().is_none_or(|sources| sources.admit(source));
+        if settings.blocked.contains(source) || !is_listed {
+            return Err((StatusCode::FORBIDDEN, Reason::SourceDenied));
+        }
+        if let Some(limits) = &policy.limits {
+            let slot = pipeline.limiter.admit(limits, object, source, record.started());
+            Slot::add(&mut record.slot, slot.map_err(|it| (it.status(&settings.settings), it.reason()))?);
+        }
     }
     let route = match &route.action {
         RouteAction::Split(split) => split.choose().map_or(route, Arc::as_ref),

@@ -13,6 +13,7 @@ pub mod certificate;
 pub mod closed;
 pub mod digest;
 mod external;
+pub mod gateway;
 pub mod grants;
 mod limits;
 pub mod listener;
@@ -30,6 +31,7 @@ pub mod zones;
 use std::mem::take;
 use std::rc::Rc;
 
+use http::{HeaderName, HeaderValue};
 use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::hosts::RoutePolicy;
 
@@ -38,10 +40,12 @@ pub use self::external::may_seek_approval;
 use self::limits::Accepted;
 use self::oidc::cache::OpenSession;
 use self::outcome::{Challenge, Identity, RuleOutcome, Tally};
-use super::context::{LoginRole, RequestContext};
+use super::context::RequestContext;
+use super::fields::is_user_field;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
 use super::route::{Matched, redirects};
+use crate::exchange::limiter::Slot;
 
 /// Proof that the access rules of the route allowed the request. Only [`decide`] creates it.
 pub struct Admitted(Identity, Option<Rc<OpenSession>>);
@@ -55,6 +59,20 @@ impl Admitted {
     pub fn session(&self) -> Option<&OpenSession> {
         self.1.as_deref()
     }
+
+    /// Those of the identity and of the session.
+    fn fields(&self) -> Vec<(HeaderName, HeaderValue)> {
+        known_fields(Some(&self.0), self.session())
+    }
+}
+
+fn known_fields(
+    identity: Option<&Identity>,
+    session: Option<&OpenSession>,
+) -> Vec<(HeaderName, HeaderValue)> {
+    let of_rules = identity.into_iter().flat_map(|it| it.0.iter().cloned());
+    let of_rules = of_rules.filter(|(name, _)| session.is_none() || !is_user_field(name));
+    of_rules.chain(session.into_iter().flat_map(OpenSession::fields)).collect()
 }
 
 #[inline]
@@ -108,11 +126,13 @@ async fn identify(
         limits::admit_credentials(request, &matched.route, &accepted, admitted.session(), context)?;
     }
     if authenticates {
-        context.grant = grants::new(request, &matched.route, context.scripted.as_deref(), accepted);
+        let outer = context.grant.take();
+        context.grant = grants::new(request, &matched.route, context.scripted.as_deref(), accepted, outer);
     }
     if let Some(services) = &policy.auth_filters {
         let Matched { route, certificate, .. } = matched;
         let certificate = certificate.as_deref();
+        admitted.0.0 = admitted.fields();
         Box::pin(auth_filter::check_rule(request, route, certificate, services, &mut admitted.0, context))
             .await?;
         redirects::follow(request, route, context.scripted.as_deref())?;
@@ -150,10 +170,11 @@ pub fn screen(
     };
     closed::check_route(route)?;
     if policy.limits.is_some() {
-        context.record.slot = match context.accel.as_mut().and_then(|it| it.take_admission(&route.ingress)) {
+        let slot = match context.accel.as_mut().and_then(|it| it.take_admission(&route.ingress)) {
             Some(slot) => slot,
             None => limits::admit(request, matched, context)?,
         };
+        Slot::add(&mut context.record.slot, slot);
     }
     limits::check_body(request, policy, &mut context.record)?;
     Ok(authenticates)
@@ -170,7 +191,7 @@ async fn authenticate(
 ) -> Result<Admitted, Box<Refusal>> {
     let (policy, namespace) = (&matched.route.policy, &matched.route.ingress.namespace);
     let (mut tally, mut session) = (Tally::new(policy.satisfy), None);
-    for rule in policy.authentication.rules() {
+    for rule in policy.authentication.in_order(policy.satisfy) {
         if !tally.is_open() {
             break;
         }
@@ -188,17 +209,11 @@ async fn authenticate(
                 }
                 Err(outcome) => outcome,
             },
-            AuthRule::Service(auth) => Box::pin(external::check(request, matched, auth, context)).await,
-            AuthRule::Oidc(login) => match oidc::check(request, login, context.own_cookies.as_ref()).await {
-                Ok(open) => {
-                    session = Some(open);
-                    RuleOutcome::allow()
-                }
-                Err(outcome) => {
-                    context.login_role = LoginRole::Responds;
-                    outcome
-                }
-            },
+            AuthRule::Service(auth) => {
+                let known = known_fields(tally.identity(), session.as_deref());
+                Box::pin(external::check(request, matched, auth, &known, context)).await
+            }
+            AuthRule::Oidc(login) => oidc::check(request, login, context, &mut session).await,
         })?;
     }
     tally.conclude(context.grpc.as_ref()).map(|identity| Admitted(identity, session))

@@ -21,13 +21,14 @@ use super::respond::cors::CrossOrigin;
 use super::respond::error_page::ErrorPage;
 use super::respond::rules::ResponseRules;
 use super::responses;
-use super::route::snippets::error_rules;
+use super::route::snippets::error_rules::{self, ErrorReply};
 use super::scripted::{self, Scripted};
 use super::settings::RequestSettings;
 use crate::client::body::RequestBody;
 use crate::exchange::guards::Grant;
 use crate::exchange::headers::websocket::ExtendedConnect;
 use crate::exchange::record::Record;
+use crate::exchange::renewals::RenewedCookies;
 
 pub struct RequestContext<'a> {
     pub connection: &'a ClientConnection,
@@ -61,6 +62,8 @@ pub struct RequestContext<'a> {
     pub login_role: LoginRole,
     /// Set if the default backend can replace error responses.
     pub error_page: Option<Box<ErrorPage>>,
+    #[expect(clippy::box_collection, reason = "every request moves this field")]
+    pub error_replies: Option<Box<Vec<ErrorReply>>>,
     pub is_from_backend: bool,
     /// Set if there is something to keep for an `X-Accel-Redirect`, or from one.
     pub accel: Option<Box<Accel>>,
@@ -69,7 +72,7 @@ pub struct RequestContext<'a> {
 }
 
 /// What the gateway's own login has to do with a response.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LoginRole {
     /// No object has a login, or the request is one at a waypoint.
     None,
@@ -85,11 +88,14 @@ pub struct LoginCookies {
     pub for_all_statuses: bool,
 }
 
-/// State of the `ExternalAuth` filters.
+/// State of the `ExternalAuth` filters, of the guards of a Gateway, and of renewals.
 #[derive(Default)]
 pub struct Filtering {
+    /// The guards of the Gateway, once they have allowed the request.
+    pub gateway: Option<Arc<Route>>,
+    pub renewed: Vec<RenewedCookies>,
     pub listener: Option<ListenerPass>,
-    /// The request fields that the Services of the listener have set.
+    /// The request fields that those guards and the Services of the listener have set.
     pub vouched: Vec<HeaderName>,
     /// Fields for the response, from the Services that allowed the request, each with whether it is appended.
     pub for_client: Vec<(HeaderName, HeaderValue, bool)>,
@@ -142,6 +148,7 @@ impl<'a> RequestContext<'a> {
             own_cookies: None,
             login_role: LoginRole::None,
             error_page: None,
+            error_replies: None,
             is_from_backend: false,
             accel: None,
             allows_hsts: None,
@@ -195,9 +202,7 @@ impl<'a> RequestContext<'a> {
         let replies = scripted
             .filter(|_| gets_page)
             .map(|it| error_rules::prepare(request, route, rules.as_deref(), it));
-        if let Some((scripted, replies)) = self.scripted.as_mut().zip(replies) {
-            scripted.error_replies = replies;
-        }
+        self.error_replies = replies.filter(|it| !it.is_empty()).map(Box::new);
         self.record.add_variables(logged);
         if let Some(id) = request.subrequest_id() {
             self.record.set_request_id(id);

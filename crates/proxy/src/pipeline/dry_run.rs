@@ -15,12 +15,15 @@ use portcullis_telemetry::reasons::Reason;
 use super::connection::ClientConnection;
 use super::context::RequestContext;
 use super::prepare::{destination, rewrite};
+use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
-use super::route::Selection;
+use super::route::{Matched, Selection};
 use super::{access, receive, route};
 use crate::client::body::RequestBody;
 
 pub struct Routing {
+    /// Set if the request gets past the address rules and the closures of a Gateway with guards.
+    pub of_gateway: Option<Admission>,
     /// Set if they must allow the request first.
     pub listener_filters: Option<Arc<ListenerFilters>>,
     pub route: Option<Arc<Route>>,
@@ -28,6 +31,12 @@ pub struct Routing {
     pub admission: Option<Admission>,
     /// For a client that authentication and the filters allow.
     pub outcome: Result<Forwarding, LocalResponse>,
+}
+
+#[derive(Default)]
+struct Admissions {
+    of_gateway: Option<Admission>,
+    of_route: Option<Admission>,
 }
 
 #[derive(Default)]
@@ -66,10 +75,10 @@ impl ClientConnection {
         let settings = self.pipeline.settings();
         let authority = receive::authority(self, &head, &settings);
         let mut context = RequestContext::new(self, &settings, &head);
-        let mut admission = None;
+        let mut admissions = Admissions::default();
         let outcome = match authority {
             Ok(ref authority) => {
-                work::bounded(|| self.rehearse(&mut head, authority.as_ref(), &mut context, &mut admission))
+                work::bounded(|| self.rehearse(&mut head, authority.as_ref(), &mut context, &mut admissions))
                     .unwrap_or_else(|| Err(Refusal::matching_limit()))
             }
             Err(refusal) => Err(refusal),
@@ -78,7 +87,8 @@ impl ClientConnection {
         // Otherwise the record would export a span, and count the request in the metrics of its route.
         context.record.trace = None;
         let listener_filters = context.filtering.take().and_then(|it| it.listener).map(|pass| pass.filters);
-        Routing { listener_filters, route: context.record.route.take(), admission, outcome }
+        let Admissions { of_gateway, of_route: admission } = admissions;
+        Routing { of_gateway, listener_filters, route: context.record.route.take(), admission, outcome }
     }
 
     fn rehearse<'a>(
@@ -86,25 +96,23 @@ impl ClientConnection {
         head: &'a mut Request<RequestBody>,
         authority: Option<&'a HeaderValue>,
         context: &mut RequestContext<'a>,
-        admission: &mut Option<Admission>,
+        admissions: &mut Admissions,
     ) -> Result<Forwarding, Box<Refusal>> {
         let mut request = receive::receive(self, head, authority, context)?;
         let matched = loop {
             match route::select(&mut request, context)? {
                 Selection::Matched(matched) => break matched,
-                // The snapshot does not change, so this happens once.
+                // The snapshot does not change, so these happen once.
+                Selection::NeedsGateway(guards) => {
+                    rehearse_access(&request, &guards, context, &mut admissions.of_gateway)?;
+                    context.filtering.get_or_insert_default().gateway = Some(guards.route);
+                }
                 Selection::NeedsFilters(due) => {
                     context.filtering.get_or_insert_default().listener = Some(due.pass)
                 }
             }
         };
-        let authenticates = access::screen(&request, &matched, context)?;
-        let admission = admission.insert(Admission { authenticates, ..Admission::default() });
-        if authenticates {
-            let outcome =
-                access::rehearsal::authenticate(&request, &matched, context, &mut admission.providers);
-            admission.refusal = outcome.err().map(LocalResponse::from);
-        }
+        rehearse_access(&request, &matched, context, &mut admissions.of_route)?;
         if matched.route.policy.auth_filters.is_some() {
             route::redirects::follow(&request, &matched.route, context.scripted.as_deref())?;
         }
@@ -115,8 +123,24 @@ impl ClientConnection {
             context.scripted.as_deref(),
             &mut context.record,
         )?;
-        let rewritten = rewrite::plan(&request, &destination, &mut context.scripted)?;
+        let rewritten =
+            rewrite::plan(&request, &destination.route, &destination.cluster, &mut context.scripted)?;
         let target = rewritten.and_then(|rewritten| rewritten.target).or_else(|| Some(request.uri().clone()));
         Ok(Forwarding { cluster: destination.cluster, target })
     }
+}
+
+fn rehearse_access(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    context: &mut RequestContext<'_>,
+    admission: &mut Option<Admission>,
+) -> Result<(), Box<Refusal>> {
+    let authenticates = access::screen(request, matched, context)?;
+    let admission = admission.insert(Admission { authenticates, ..Admission::default() });
+    if authenticates {
+        let outcome = access::rehearsal::authenticate(request, matched, context, &mut admission.providers);
+        admission.refusal = outcome.err().map(LocalResponse::from);
+    }
+    Ok(())
 }

@@ -52,7 +52,8 @@ pub fn prepare<'a>(
     let selected =
         destination::choose(&request, route, service, context.scripted.as_deref(), &mut context.record)
             .and_then(|destination| {
-                let rewritten = rewrite::plan(&request, &destination, &mut context.scripted)?;
+                let rewritten =
+                    rewrite::plan(&request, &destination.route, &destination.cluster, &mut context.scripted)?;
                 Ok((destination, rewritten))
             });
     context.plan_response(&request, selected.as_ref().ok().map(|(destination, _)| &destination.route));

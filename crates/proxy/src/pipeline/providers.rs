@@ -14,7 +14,8 @@ use portcullis_base::http_exchange::ExchangeError;
 use portcullis_snapshot::providers::{KeySource, Provider};
 use portcullis_tokens::discovery::{self, Metadata};
 use portcullis_tokens::keys::{KeySet, KeySetError};
-use portcullis_tokens::token::{Expected, Token, TokenError};
+use portcullis_tokens::token::{Audiences, Expected, Token, TokenError};
+use portcullis_tokens::vendors;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
@@ -32,6 +33,25 @@ pub enum VerifyError {
     Invalid(#[from] TokenError),
     #[error("the keys of the token's issuer are unavailable")]
     Unavailable,
+}
+
+/// [`verify`] for a route or a login, where `iss` can differ from the configured issuer as [`vendors`] describes.
+pub async fn verify_for(
+    pipeline: &Rc<Pipeline>,
+    provider: &Arc<Provider>,
+    token: &str,
+    audiences: &Audiences,
+) -> Result<Verified, VerifyError> {
+    let published = match provider.keys {
+        KeySource::Discovery if vendors::is_alias(&provider.issuer) => {
+            Token::parse(token)?;
+            Some(metadata(pipeline, provider).await.ok_or(VerifyError::Unavailable)?)
+        }
+        _ => None,
+    };
+    let issuer = published.as_ref().map_or(&*provider.issuer, |it| &it.issuer);
+    let iss = Token::parse(token)?.spelling_of(issuer).ok_or(TokenError::Issuer)?.to_owned();
+    verify(pipeline, provider, token, Expected::strict(&iss, audiences)).await
 }
 
 /// Checks the signature, `iss`, `aud`, `exp` and `nbf`.
@@ -139,7 +159,9 @@ async fn download(
 }
 
 async fn get(pipeline: &Pipeline, provider: &Provider, url: &str) -> Result<Bytes, FetchError> {
-    let request = Request::get(url).header(ACCEPT, "application/json").body(Bytes::new());
+    let request = Request::get(url)
+        .header(ACCEPT, "application/json, application/jwk-set+json, */*;q=0.1")
+        .body(Bytes::new());
     let response = send(&pipeline.upstream, provider, request.map_err(|_| FetchError::Url)?).await?;
     match response.status() {
         StatusCode::OK => Ok(response.into_body()),

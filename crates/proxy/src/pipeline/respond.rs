@@ -20,6 +20,7 @@ use http::header::{
 };
 use http::{HeaderName, HeaderValue, StatusCode};
 use http_body::Body;
+use portcullis_base::clock;
 use portcullis_base::fields::Fields;
 use portcullis_base::message::{Request, Response};
 use portcullis_settings::snippets::facts::Upstream;
@@ -32,8 +33,7 @@ use super::context::{LoginRole, RequestContext};
 use super::receive::target::allows_hsts;
 use super::refusal::Refusal;
 use super::responses;
-use super::route::snippets::error_rules;
-use super::scripted::ErrorReply;
+use super::route::snippets::error_rules::{self, ErrorReply};
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{request_id, strip_response};
 use crate::exchange::own_cookies::{self, SetCookies};
@@ -61,7 +61,8 @@ pub fn refuse(refusal: Refusal, headers: &Fields, context: &mut RequestContext<'
 /// Replaces a response of the gateway with that of `error_page`. The log keeps the reason of the error.
 #[cold]
 pub fn apply_error_rule(response: &mut Unfinished, context: &mut RequestContext<'_>) {
-    let reply = context.scripted.as_mut().and_then(|scripted| error_rules::take(scripted, response.status()));
+    let reply =
+        context.error_replies.take().and_then(|replies| error_rules::take(*replies, response.status()));
     let Some((ErrorReply { reply, rules, .. }, status)) = reply else { return };
     context.rules = rules.or(context.rules.take());
     let mut page = reply.into_response(None).map(ResponseBody::from);
@@ -266,6 +267,10 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
     if context.settings.logs_response {
         let length = response.body().size_hint().exact().filter(|_| encoder.is_none());
         logged::record(Some((response.headers(), length)), &mut context);
+    }
+    if let Some(filtering) = &context.filtering {
+        let current = filtering.renewed.iter().filter(|it| clock::seconds() <= it.until);
+        current.flat_map(|it| &it.cookies.0).for_each(|line| response.headers_mut().append(SET_COOKIE, line));
     }
     if !context.is_from_backend
         && let Some(SetCookies(lines)) = response.extensions_mut().remove()

@@ -4,6 +4,7 @@
 mod guests;
 mod local;
 mod logins;
+pub mod matched;
 mod matching;
 mod misdirected;
 pub mod readings;
@@ -14,17 +15,16 @@ mod trace;
 pub mod view;
 mod waypoint;
 
-use std::sync::Arc;
-
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::hosts::{Host, Route, RouteAction};
 use portcullis_snapshot::redirects::RedirectScope;
 
+pub use self::matched::Matched;
 pub use self::reserved::withhold_unrouted;
-use super::access::certificate::{self, CertificateFields};
-use super::access::closed;
+use self::view::RouteView;
+use super::access::certificate;
 use super::access::listener::{self, DueFilters};
+use super::access::{closed, gateway};
 use super::context::RequestContext;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
@@ -32,18 +32,12 @@ use super::respond::cors::CrossOrigin;
 use super::{scripted, weighted};
 use crate::exchange::headers::has_reserved_names;
 
-pub struct Matched {
-    pub route: Arc<Route>,
-    /// Set if the host requests client certificates.
-    pub certificate: Option<Box<CertificateFields>>,
-    /// At a waypoint: the Service of the tunnel.
-    pub service: Option<Arc<Cluster>>,
-}
-
 pub enum Selection {
     Matched(Matched),
     /// The stage must start again once they have allowed the request.
     NeedsFilters(Box<DueFilters>),
+    /// Likewise for the guards of the Gateway.
+    NeedsGateway(Box<Matched>),
 }
 
 #[inline]
@@ -140,6 +134,12 @@ fn find(
         }
         misdirected::check(view)?;
     }
+    if let Some(guards) = gateway::screen(view, context)? {
+        if let Some((host, route)) = view.rules.zip(route).filter(|_| is_visitor) {
+            answer_without_credentials(view, host, route, context)?;
+        }
+        return Ok(Selection::NeedsGateway(guards));
+    }
     if let Some(due) = listener::check(view, context)? {
         return Ok(Selection::NeedsFilters(due));
     }
@@ -185,6 +185,32 @@ fn find(
             .inspect_err(|_| omit_hsts(route.policy.is_nginx && is_alias(), &mut context.allows_hsts))?;
     }
     Ok(Selection::Matched(Matched { route, certificate, service: None }))
+}
+
+/// Before the guards of a Gateway: browsers send no credentials in a preflight request, and none should travel in clear.
+#[inline(never)]
+fn answer_without_credentials(
+    view: &RouteView<'_>,
+    host: &Host,
+    route: &Route,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    // These responses would also precede a restriction of the listener or the host.
+    if view.listener.is_some_and(|it| it.filters.is_some()) || host.snippet.is_some() || host.binds(route) {
+        return Ok(());
+    }
+    context.cors = CrossOrigin::check(view.request, route)?;
+    redirects::to_https(view, host, route)?;
+    match &route.action {
+        RouteAction::Redirect(redirect)
+            if redirect.location.is_https()
+                && !view.request.visitor().is_https()
+                && route.policy.auth_filters.is_none() =>
+        {
+            redirects::follow(view.request, route, None)
+        }
+        _ => Ok(()),
+    }
 }
 
 /// ingress-nginx sends HSTS only from a location. From the redirect of a domain, it would bind all its subdomains.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use http::Uri;
 use portcullis_settings::snippets::Snippet;
-use portcullis_settings::snippets::error_rules::ErrorRule;
 use portcullis_settings::snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_settings::snippets::proxying::ProxyPass;
 use portcullis_settings::snippets::request_text::{Assigned, RequestValues};
@@ -16,8 +15,6 @@ use portcullis_snapshot::hosts::Route;
 
 use super::accel::Redirected;
 use super::receive::request::ClientRequest;
-use super::refusal::Refusal;
-use super::respond::rules::ResponseRules;
 
 #[derive(Default)]
 pub struct Scripted {
@@ -57,16 +54,6 @@ pub struct Scripted {
     pub is_answered_by_host: bool,
     /// A snippet wrote the response, which error pages do not replace.
     pub has_own_body: bool,
-    pub error_replies: Vec<ErrorReply>,
-}
-
-/// The response of an `error_page`, for the case that one of its errors occurs.
-pub struct ErrorReply {
-    pub rule: ErrorRule,
-    pub reply: Box<Refusal>,
-    pub has_text: bool,
-    /// Set if the location has header rules.
-    pub rules: Option<Box<ResponseRules>>,
 }
 
 /// The results that a namespace finds if a rewrite of another one leads to it.

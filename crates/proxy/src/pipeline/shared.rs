@@ -32,6 +32,8 @@ pub struct Pipeline {
     pub sessions: SessionCache,
     /// The callbacks of logins that wait for their provider.
     pub callbacks: Shares,
+    /// Likewise for renewals of sessions.
+    pub renewing: Shares,
     pub spool: Arc<Spool>,
     /// The worker has a socket for HTTP/3.
     pub serves_http3: Cell<bool>,
@@ -62,6 +64,7 @@ impl Pipeline {
             tokens: TokenCaches::default(),
             sessions: SessionCache::default(),
             callbacks: Shares::default(),
+            renewing: Shares::default(),
             spool,
             serves_http3: Cell::default(),
             settings,

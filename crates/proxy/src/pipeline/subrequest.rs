@@ -237,8 +237,9 @@ impl Outside {
         snapshot: &Snapshot,
     ) -> Option<Self> {
         let Passthrough { route, proxy_header: None, closed_by: None } = passthrough else { return None };
-        let sources = route.policy.sources.as_deref();
-        let is_allowed = request.visitor().address.all(|address| sources.is_none_or(|it| it.admit(address)));
+        let of_gateway = route.policy.of_gateway().and_then(|(_, guards)| guards.sources.as_deref());
+        let mut sources = of_gateway.into_iter().chain(route.policy.sources.as_deref());
+        let is_allowed = sources.all(|it| request.visitor().address.all(|address| it.admit(address)));
         let route = match &route.action {
             RouteAction::Split(split) => split.choose()?,
             _ => route,

@@ -64,6 +64,7 @@ fn lists_settings_that_require_a_restart() {
         "admin-bind-address",
         "admin-port",
         "allow-cross-namespace-resources",
+        "accept-service-account-tokens",
         "annotation-value-word-blocklist",
         "annotations-prefix",
         "annotations-risk-level",

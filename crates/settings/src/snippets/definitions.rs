@@ -145,7 +145,7 @@ impl Definitions {
         let known = if text.contains('$') { [&self.names[..], &self.assigned].concat() } else { Vec::new() };
         let text = RequestText::parse_in_snippet(text, &known).ok().filter(|text| !text.is_late());
         text.ok_or(
-            "it may read only variables of the request, of definitions, and of snippets in the settings",
+            "it may read only variables of the request, of definitions, and of snippets in the settings; declare one of an annotation there, as in `set $NAME \"\";`",
         )
     }
 
@@ -153,7 +153,11 @@ impl Definitions {
         let option = |name| words.iter().find_map(|it| it.strip_prefix(name));
         let source = self.text(option("source=").unwrap_or("$remote_addr"))?;
         let default = RequestText::literal(option("default=").unwrap_or_default());
-        let steps: Vec<_> = words.iter().filter(|word| !word.contains('=')).cloned().collect();
+        let is_option = |word: &&String| word.starts_with("source=") || word.starts_with("default=");
+        let steps: Vec<_> = words.iter().filter(|word| !is_option(word)).cloned().collect();
+        if steps.iter().any(|step| step.contains('=')) || steps.first().is_some_and(|it| it == "metadata") {
+            return Err("its only options are `source=` and `default=`, and `metadata` is not supported");
+        }
         if steps.is_empty() || steps.iter().any(|step| step.starts_with('$')) {
             return Err("it needs the path of a value, such as `country iso_code`, and a semicolon");
         }

@@ -344,7 +344,7 @@ impl<'a> Reader<'a> {
                 self.snippet.rates.rules.push(RateRule { is_dry_run: self.is_dry_run, ..rule });
             }
             ("limit_req_status", [status]) => self.snippet.rates.status = Some(rate_rules::status(status)?),
-            ("limit_req_dry_run", [on]) => _ = units::switch(on)?,
+            ("limit_req_dry_run", [on]) => self.snippet.rates.is_dry_run = Some(units::switch(on)?),
             ("limit_req_log_level", [_]) => {}
             _ => return None,
         }

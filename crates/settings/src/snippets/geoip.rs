@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use maxminddb::{MaxMindDbError, PathElement, Reader};
+use maxminddb::{MaxMindDbError, PathElement, Reader, WithinOptions};
 use portcullis_base::work;
 use serde::Deserialize;
 
@@ -47,8 +47,26 @@ enum Scalar<'a> {
 }
 
 impl Database {
-    pub fn parse(bytes: Vec<u8>) -> Result<Self, MaxMindDbError> {
-        Reader::from_source(bytes).map(Self)
+    /// Visits all networks, so that no damage of the search tree passes for an unknown address. `path` is its file.
+    pub fn parse(bytes: Vec<u8>, path: &Path) -> Result<Self, &'static str> {
+        const DAMAGED: &str = "it is no complete MaxMind database";
+        let reader = Reader::from_source(bytes).or(Err(DAMAGED))?;
+        let mut networks =
+            reader.networks(WithinOptions::default().include_networks_without_data()).or(Err(DAMAGED))?;
+        // A tree has one leaf more than it has nodes. Some writers share equal branches.
+        let most = (reader.metadata().node_count as usize).saturating_mul(16).saturating_add(1);
+        if !networks.by_ref().take(most).all(|it| it.is_ok()) || networks.next().is_some() {
+            return Err(DAMAGED);
+        }
+        let is_of_places = |name: &str| {
+            let known = EDITIONS.iter().find(|(end, _)| name.ends_with(end));
+            known.map(|(end, _)| matches!(*end, "-Country" | "-City"))
+        };
+        let expected = path.file_stem().and_then(|name| is_of_places(name.to_str()?));
+        match expected.zip(is_of_places(&reader.metadata().database_type)) {
+            Some((expected, actual)) if expected != actual => Err("it is another edition than its name says"),
+            _ => Ok(Self(reader)),
+        }
     }
 }
 
@@ -68,9 +86,24 @@ impl RecordField {
         let Some(address) = address.filter(|it| is_covered(it) && work::spend(LOOKUP_COST)) else {
             return Ok(None);
         };
-        let steps = self.steps.iter().map(|it| it.parse().map_or(PathElement::Key(it), PathElement::Index));
+        let steps = Vec::from_iter(self.steps.iter().map(|step| match step.parse::<isize>() {
+            Ok(index @ 0..) => PathElement::Index(index.unsigned_abs()),
+            Ok(index) => PathElement::IndexFromEnd(index.unsigned_abs() - 1),
+            Err(_) => PathElement::Key(step),
+        }));
         let record = reader.lookup(address).map_err(|_| NoData)?;
-        Ok(match record.decode_path(&Vec::from_iter(steps)).map_err(|_| NoData)? {
+        let value = match record.decode_path(&steps) {
+            // The path does not fit the record, or leads to a number of 128 bits.
+            Err(MaxMindDbError::Decoding { .. }) => {
+                return Ok(record
+                    .decode_path::<u128>(&steps)
+                    .ok()
+                    .flatten()
+                    .map(|it| format!("0x{it:032x}")));
+            }
+            other => other.map_err(|_| NoData)?,
+        };
+        Ok(match value {
             Some(Scalar::Text(text)) => Some(text.into()),
             Some(Scalar::Switch(is_on)) => Some(u8::from(is_on).to_string()),
             Some(Scalar::Unsigned(number)) => Some(number.to_string()),

@@ -19,6 +19,8 @@ pub struct RateRules {
     pub rules: Vec<RateRule>,
     /// `limit_req_status`.
     pub status: Option<StatusCode>,
+    /// `limit_req_dry_run`. Only `off` reaches the rules of other snippets.
+    pub is_dry_run: Option<bool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +55,7 @@ impl RateRules {
     pub fn extend(&mut self, other: &Self) {
         self.rules.extend_from_slice(&other.rules);
         self.status = other.status.or(self.status);
+        self.is_dry_run = other.is_dry_run.or(self.is_dry_run);
     }
 }
 

@@ -216,6 +216,11 @@ impl RequestText {
         matches!(&*self.0, [Piece::Variable(Variable::Path)])
     }
 
+    /// Whether it is only `$request_uri`.
+    pub fn is_target(&self) -> bool {
+        matches!(&*self.0, [Piece::Variable(Variable::Target)])
+    }
+
     /// Whether it is this text, without variables.
     pub fn is(&self, text: &str) -> bool {
         matches!(&*self.0, [Piece::Text(own)] if **own == *text) || (self.0.is_empty() && text.is_empty())

@@ -112,6 +112,8 @@ pub struct Course {
     pub is_rewritten: bool,
     /// The replacement of the last `rewrite`, without the parts from the request.
     pub written: Option<String>,
+    /// After `rewrite ^ $request_uri`, `$uri` has the escapes and the query of the client.
+    pub is_undecoded: bool,
     /// `$proxy_upstream_name`.
     pub backend: Option<ServicePort>,
     /// Of the `if` blocks that were entered.
@@ -224,6 +226,7 @@ impl Run<'_> {
     fn rewrite(&mut self, rewrite: &RewriteDirective) -> Option<ScriptOutcome> {
         self.assigned.groups = rewrite.pattern.groups(self.current_path())?;
         self.course.is_rewritten = true;
+        self.course.is_undecoded |= rewrite.replacement.is_target();
         self.course.written = Some(rewrite.replacement.without_variables());
         let mut target = self.fill(&rewrite.replacement);
         let sent = self.assigned.target.as_deref().unwrap_or(self.request.target);

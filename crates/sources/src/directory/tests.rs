@@ -74,7 +74,11 @@ impl Fixture {
                 Event::Close(object) => format!("close {} {}", object.kind(), object.metadata().name),
                 Event::File(_) => continue,
                 Event::Intermediates(..) | Event::Download(..) => "certificates".into(),
-                Event::Staple(_) | Event::StapleGone(_) | Event::Revocation(..) | Event::Listening(..) => {
+                Event::Staple(_)
+                | Event::StapleGone(_)
+                | Event::Revocation(..)
+                | Event::Listening(..)
+                | Event::ClusterIssuer(_) => {
                     unreachable!("not from a folder")
                 }
             });

@@ -80,6 +80,7 @@ fn copy(event: &Event) -> Event {
         Event::Revocation(leaf, status) => Event::Revocation(*leaf, status.clone()),
         Event::Download(key, download) => Event::Download(key.clone(), download.clone()),
         Event::Intermediates(namespace, all) => Event::Intermediates(namespace.clone(), all.clone()),
+        Event::ClusterIssuer(issuer) => Event::ClusterIssuer(issuer.clone()),
         Event::File(file) => Event::File(file.clone()),
         Event::Listening(address, outcome) => Event::Listening(*address, outcome.clone()),
     }

@@ -10,6 +10,7 @@ use portcullis_base::names::object::ObjectName;
 use super::crl_urls;
 use super::mistakes::Annotated;
 pub use super::mistakes::EMPTY;
+use super::of_gateway::{self, APPLY_TO_ROUTES, OnGateway};
 use super::{NGINX_PREFIX, OWN_PREFIX, field_of_key, row_named, service_rows, spelling};
 use crate::near_misses::words::nearest;
 
@@ -126,8 +127,12 @@ fn guards<'a>(
 }
 
 fn belongs_on_route(object: &ObjectRef, field: String, name: &str) -> Diagnostic {
-    let advice =
+    let mut advice =
         format!("set {OWN_PREFIX}/{name} on the Ingress or HTTPRoute instead of the {}", object.kind);
+    let is_for_gateways = row_named(name).is_some_and(|row| of_gateway::role(row) == OnGateway::Guard);
+    if object.kind == Kind::Gateway && is_for_gateways && field.starts_with("metadata") {
+        advice += &format!(", or add {APPLY_TO_ROUTES}: \"true\"");
+    }
     warning(object, field, &advice)
 }
 

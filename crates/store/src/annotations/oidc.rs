@@ -2,13 +2,19 @@
 
 use std::time::Duration;
 
+use http::HeaderName;
 use portcullis_base::names::object::ObjectName;
+use portcullis_base::names::responder::ResponderUrl;
 use portcullis_settings::field::Unit;
 use portcullis_settings::value::Scalar;
+use portcullis_snapshot::oidc::USER_FIELDS;
 use portcullis_tokens::claims::ClaimName;
 
+use super::external_auth::identity_field;
 use super::readers::{ROUTE_SECRET, boolean, entries};
-use super::row::{Access::Guard, Annotation, Invalid, OnInvalid::Closes, Reader, annotations};
+use super::row::{
+    Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations,
+};
 use super::tokens::{CLAIM_RULES, ISSUER};
 
 /// Another namespace could send the client secret to a provider of its own, and seal cookies.
@@ -47,6 +53,55 @@ const CLAIM: Reader<ClaimName> = Reader {
     read: |value| ClaimName::parse(value.text).filter(|_| boolean(value.text).is_err()).ok_or(Invalid::Value),
 };
 
+const INTERVAL: Reader<Duration> = Reader {
+    expects: "a duration such as `5m` or `1h`, of at least two seconds",
+    read: |value| Duration::read(value.text, Unit::None).filter(|it| it.as_secs() >= 2).ok_or(Invalid::Value),
+};
+
+const TOKEN_FIELD: Reader<HeaderName> = Reader {
+    expects: "`Authorization`, or the name of another header such as `X-Forwarded-Access-Token`",
+    read: |value| {
+        let name = identity_field(value.text)?;
+        let is_taken = name == "cookie" || USER_FIELDS.contains(&name);
+        if is_taken || boolean(value.text).is_ok() { Err(Invalid::Value) } else { Ok(name) }
+    },
+};
+
+/// The security of a login rests on them.
+const OWN_PARAMETERS: [&str; 11] = [
+    "client_id",
+    "code_challenge",
+    "code_challenge_method",
+    "nonce",
+    "redirect_uri",
+    "request",
+    "request_uri",
+    "response_mode",
+    "response_type",
+    "scope",
+    "state",
+];
+
+const PARAMETERS: Reader<Box<str>> = Reader {
+    expects: "a query such as `audience=orders&prompt=login`, with `%20` for a space, of up to 1,024 characters and \
+              without the parameters that the gateway sets",
+    read: |value| {
+        let is_name = |name: &str| {
+            let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
+            is_plain && !name.is_empty() && !OWN_PARAMETERS.contains(&name)
+        };
+        let is_valid = value.text.len() <= 1024
+            && value.text.bytes().all(|it| it.is_ascii_graphic() && it != b'#')
+            && value.text.split('&').all(|pair| pair.split_once('=').is_some_and(|(name, _)| is_name(name)));
+        if is_valid { Ok(value.text.into()) } else { Err(Invalid::Value) }
+    },
+};
+
+const PAGE: Reader<Box<str>> = Reader {
+    expects: "an `https` or `http` URL",
+    read: |value| ResponderUrl::parse_trusted(value.text).map(|_| value.text.into()).or(Err(Invalid::Value)),
+};
+
 pub const ROWS: &[Annotation] = annotations! {
     /// Requires a [login](login.md) at this OpenID Connect provider. It must equal `issuer` in the provider's discovery
     /// document. Browsers without a session are redirected to the provider, and other clients get **401**. Needs
@@ -62,13 +117,26 @@ pub const ROWS: &[Annotation] = annotations! {
     "oidc-allow": CLAIM_RULES => |stated, rules| stated.route.oidc().rules = Some(rules),
         Closes, "none", "email_domain = example.com, groups = admins or support", Guard;
     /// Scopes that are requested besides `openid`.
-    "oidc-scopes": SCOPES => |stated, scopes| stated.route.oidc().scopes = Some(scopes),
+    "oidc-scopes": SCOPES => |stated, scopes| stated.route.oidc().options.scopes = Some(scopes),
         Closes, "`email profile`", "email profile groups";
-    /// Time from a login to the end of its session. Requests do not extend it.
+    /// Time from a login, or from the last renewal, to the end of the session.
     "oidc-session-lifetime": LIFETIME => |stated, lifetime| stated.route.oidc().lifetime = Some(lifetime),
         Closes, "`8h`", "1h";
+    /// [Renews sessions](login.md#renewal) by a refresh token. A user whom the provider disables loses access within
+    /// this time, and an active one stays logged in.
+    "oidc-renew-interval": INTERVAL => |stated, interval| stated.route.oidc().options.renewal = Some(interval),
+        Closes, "no renewal", "5m";
+    /// The backend gets the [access token](login.md#the-access-token) in this header; in `Authorization`, after `Bearer`.
+    "oidc-access-token-header": TOKEN_FIELD => |stated, name| stated.route.oidc().options.token_field = Some(name),
+        Closes, "the gateway keeps no access token", "Authorization";
+    /// Further parameters for the login page of the provider.
+    "oidc-parameters": PARAMETERS => |stated, query| stated.route.oidc().options.parameters = Some(query),
+        Closes, "none", "audience=orders-api";
+    /// The page that users see after a logout. Register it at the provider.
+    "oidc-logout-redirect": PAGE => |stated, page| stated.route.oidc().after_logout = Some(page),
+        Ignored, "a page of the provider", "https://www.example.com/";
     /// The backend gets all values of this claim in `X-Auth-Request-Groups`. The cookie grows with them.
-    "oidc-pass-groups": CLAIM => |stated, claim| stated.route.oidc().passed_groups = Some(claim),
+    "oidc-pass-groups": CLAIM => |stated, claim| stated.route.oidc().options.passed_groups = Some(claim),
         Closes, "the values of `groups` that `oidc-allow` names on the host", "groups";
     /// Secret whose `ca.crt` verifies the certificate of the provider.
     "oidc-ca-secret": ROUTE_SECRET => |stated, secret| stated.route.oidc().ca_secret = Some(secret),

@@ -86,8 +86,9 @@ const CLOSES_HOSTS: OnInvalid = OnInvalid::Narrows {
 };
 
 /// Applies the directives that stand for annotations. As there, an invalid list of versions or suites is ignored.
-fn apply_annotations((snippet, owner): &Owned, stated: &mut Stated) {
-    for (name, text) in &snippet.annotations {
+fn apply_annotations((snippet, owner): &Owned, has_grpc: bool, stated: &mut Stated) {
+    for (name, text) in snippet.annotations.iter().chain(snippet.grpc_annotations.iter().filter(|_| has_grpc))
+    {
         let row = backend_tls::ROWS.iter().chain(client_certificates::ROWS).find(|row| row.name == *name);
         _ = row.map(|row| (row.apply)(&mut AnnotationValue::new(text, owner), stated));
     }
@@ -109,7 +110,8 @@ fn note(annotation: &'static str, (snippet, owner): &Owned, stated: &mut Stated)
 fn for_server(stated: &mut Stated, owned: Owned) {
     note("server-snippet", &owned, stated);
     let mut inherited = Stated::default();
-    apply_annotations(&owned, &mut inherited);
+    // Other Ingresses of the host can have gRPC backends.
+    apply_annotations(&owned, true, &mut inherited);
     if let Some(tls) = inherited.route.backend.tls {
         stated.route.backend.tls = Some(tls.inherited_by(stated.route.backend.tls.as_deref()).into());
         stated.host.backend_tls = Some(tls);
@@ -122,7 +124,7 @@ fn for_server(stated: &mut Stated, owned: Owned) {
 
 fn for_route(stated: &mut Stated, owned: Owned) {
     note("configuration-snippet", &owned, stated);
-    apply_annotations(&owned, stated);
+    apply_annotations(&owned, stated.route.backend.protocol().is_http2(), stated);
     let (options, policy) = (owned.0.proxy, &mut stated.route.policy);
     policy.max_body = options.max_body.map(|size| (size > 0).then_some(size)).or(policy.max_body);
     policy.connect_timeout = options.connect_timeout.or(policy.connect_timeout);

@@ -1,21 +1,29 @@
 //! JSON Web Tokens.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::HeaderName;
+use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::responder::ResponderUrl;
 use portcullis_snapshot::providers::KeySource;
 use portcullis_snapshot::tokens::TokenSource;
 use portcullis_tokens::claims::ClaimName;
 use portcullis_tokens::rules::ClaimRules;
 use portcullis_tokens::token::Audiences;
+use serde::Deserialize;
 
 use super::external_auth::identity_field;
-use super::readers::{ROUTE_SECRET, entries, token};
-use super::row::{Access::Guard, Annotation, Invalid, OnInvalid::Closes, Reader, annotations};
+use super::readers::{CONFIG_MAP, ROUTE_SECRET, entries, token};
+use super::row::{
+    Access::Guard, Annotation, AnnotationValue, Invalid, OnInvalid::Closes, Reader, annotations,
+};
+use super::stated::Stated;
+use crate::routes::tokens::{StatedIssuer, StoredKeys};
 
 /// Entries in a list of audiences or headers.
 const MAX_ENTRIES: usize = 32;
+const MAX_ISSUERS: usize = 8;
 
 /// With the namespace of the object.
 pub(super) const ISSUER: Reader<(Box<str>, Arc<str>)> = Reader {
@@ -77,20 +85,84 @@ const SOURCE: Reader<TokenSource> = Reader {
     },
 };
 
+const KEYS_SECRET: Reader<ObjectName> = Reader {
+    expects: ROUTE_SECRET.expects,
+    read: |value| (ROUTE_SECRET.read)(value)?.or(Err(Invalid::Value)),
+};
+
+const ISSUERS: Reader<Vec<StatedIssuer>> = Reader {
+    expects: "a YAML list of up to 8 entries, each with `issuer` and `audiences`, and optionally `required-claims`, \
+              `jwks-url`, `jwks-secret`, `jwks-config-map` and `ca-secret`, whose values are those of the annotations \
+              `jwt-*`",
+    read: |value| {
+        let entries: Vec<BTreeMap<String, Listed>> =
+            serde_saphyr::from_str_with_options(value.text, portcullis_settings::yaml::options())
+                .or(Err(Invalid::Value))?;
+        if !(1..=MAX_ISSUERS).contains(&entries.len()) {
+            return Err(Invalid::Value);
+        }
+        entries.iter().map(|entry| listed_issuer(entry, value)).collect()
+    },
+};
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Listed {
+    Text(String),
+    Number(u64),
+    Items(Vec<String>),
+}
+
+/// Reads each key of `entry` with the row of the same name.
+fn listed_issuer(
+    entry: &BTreeMap<String, Listed>,
+    list: &mut AnnotationValue<'_>,
+) -> Result<StatedIssuer, Invalid> {
+    let mut stated = Stated::default();
+    for (key, listed) in entry {
+        let text = match listed {
+            Listed::Text(text) => text.clone(),
+            Listed::Number(number) => number.to_string(),
+            // An item must not become several.
+            Listed::Items(items) if key == "audiences" && items.iter().any(|it| it.contains([',', ' '])) => {
+                return Err(Invalid::Value);
+            }
+            Listed::Items(items) if matches!(key.as_str(), "audiences" | "required-claims") => {
+                items.join(", ")
+            }
+            Listed::Items(_) => return Err(Invalid::Value),
+        };
+        if matches!(key.as_str(), "issuers" | "source" | "claim-headers") {
+            return Err(Invalid::Value);
+        }
+        let row = ROWS.iter().find(|row| row.name.strip_prefix("jwt-") == Some(key)).ok_or(Invalid::Value)?;
+        let mut value = AnnotationValue::new(text.trim(), list.owner);
+        value.allows_other_namespaces = list.allows_other_namespaces;
+        (row.apply)(&mut value, &mut stated)?;
+        list.references.append(&mut value.references);
+    }
+    let issuer = stated.route.token.map(|token| token.single);
+    issuer.filter(|it| !it.provider.issuer.is_empty() && it.audiences.is_some()).ok_or(Invalid::Value)
+}
+
 pub const ROWS: &[Annotation] = annotations! {
     /// Requires a JSON Web Token of this issuer, whose keys are found by OpenID Connect discovery. Requests without a
-    /// valid one get **401**. See [tokens](tokens.md).
+    /// valid one get **401**. `cluster` stands for [ServiceAccount tokens](tokens.md#serviceaccount-tokens). See
+    /// [tokens](tokens.md).
     "jwt-issuer": ISSUER => |stated, issuer| {
-            let provider = &mut stated.route.token().provider;
+            let provider = &mut stated.route.token().single.provider;
             (provider.issuer, provider.namespace) = issuer;
         },
         Closes, "no token is required", "https://login.example.com/realms/shop", Guard;
+    /// Accepts the tokens of [several issuers](tokens.md#several-issuers), each with its own keys and rules.
+    "jwt-issuers": ISSUERS => |stated, issuers| stated.route.token().listed = issuers,
+        Closes, "only `jwt-issuer`", "[{issuer: \"https://ci.example.com\", audiences: orders-api}]", Guard;
     /// The claim `aud` must contain one of these. `*` accepts every token of the issuer, also those for other
     /// applications.
-    "jwt-audiences": AUDIENCES => |stated, audiences| stated.route.token().audiences = Some(audiences),
+    "jwt-audiences": AUDIENCES => |stated, audiences| stated.route.token().single.audiences = Some(audiences),
         Closes, "none; `jwt-issuer` requires it", "orders-api", Guard;
     /// Claims that a token must have; with other tokens, requests get **403** ([rules](tokens.md#required-claims)).
-    "jwt-required-claims": CLAIM_RULES => |stated, rules| stated.route.token().required = rules,
+    "jwt-required-claims": CLAIM_RULES => |stated, rules| stated.route.token().single.required = rules,
         Closes, "none", "scope = orders:read, groups = sales or support", Guard;
     /// Request headers in which the backend gets claims. Those of the client are removed, also if the token lacks the
     /// claim.
@@ -100,9 +172,15 @@ pub const ROWS: &[Annotation] = annotations! {
     "jwt-source": SOURCE => |stated, source| stated.route.token().source = source,
         Closes, "`bearer`", "header Cf-Access-Jwt-Assertion";
     /// URL of the issuer's key set, in place of discovery.
-    "jwt-jwks-url": KEYS_URL => |stated, keys| stated.route.token().provider.keys = keys,
+    "jwt-jwks-url": KEYS_URL => |stated, keys| stated.route.token().single.provider.keys = keys,
         Closes, "`jwks_uri` of the discovery document", "https://login.example.com/keys";
+    /// Secret with the issuer's key set in `jwks.json` or `jwks`. The gateway then fetches nothing.
+    "jwt-jwks-secret": KEYS_SECRET => |stated, name| stated.route.token().single.stored_keys.push(StoredKeys::Secret(name)),
+        Closes, "none", "issuer-keys";
+    /// The same, from a ConfigMap.
+    "jwt-jwks-config-map": CONFIG_MAP => |stated, name| stated.route.token().single.stored_keys.push(StoredKeys::ConfigMap(name)),
+        Closes, "none", "issuer-keys";
     /// Secret whose `ca.crt` verifies the servers of the issuer.
-    "jwt-ca-secret": ROUTE_SECRET => |stated, secret| stated.route.token().provider.ca_secret = Some(secret),
+    "jwt-ca-secret": ROUTE_SECRET => |stated, secret| stated.route.token().single.provider.ca_secret = Some(secret),
         Closes, "the public root certificates", "login-ca";
 };

@@ -7,6 +7,7 @@ use super::protection::Protection;
 use crate::Store;
 use crate::objects::gateway::{FrontendTls, ListenerSpec};
 use crate::objects::{Kind, Object};
+use crate::routes::RouteSet;
 use crate::routes::gateway::ObjectKey;
 
 type Listeners = Box<[Arc<ListenerSpec>]>;
@@ -29,6 +30,7 @@ impl Store {
             if let Some(listeners) = listeners_mut(&mut refused) {
                 *listeners = listeners.iter().map(|listener| closed(listener).into()).collect();
             }
+            close_all_if_guarded(&mut refused, None);
             self.ledger.stand_ins.insert(key);
             return self.gateways.put(refused, &mut self.changes);
         };
@@ -58,7 +60,8 @@ impl Store {
                 None => {}
             }
         }
-        if *listeners != *known {
+        let has_changed = *listeners != *known;
+        if close_all_if_guarded(&mut old, Some(&refused)) || has_changed {
             listeners_mut(&mut old).into_iter().for_each(|all| *all = listeners.clone().into());
             self.gateways.put(old, &mut self.changes);
         }
@@ -75,13 +78,35 @@ impl Store {
 /// Limits the time to compare two versions. The Gateway API allows 64.
 const MAX_LISTENERS: usize = 4096;
 
+const INVALID: &str = "the newest version is invalid";
+
+/// Closes a Gateway with its ListenerSets if the annotations of `refused` have a guard that it lacks. Without `refused`,
+/// it is itself the stand-in. Returns whether that changed it.
+fn close_all_if_guarded(served: &mut Object, refused: Option<&Object>) -> bool {
+    let guards = |object| Protection::default().with_annotations(annotated(object));
+    let lacks_guard = match refused {
+        Some(refused) => guards(refused).beyond(&guards(served)).is_some(),
+        None => !guards(served).is_empty(),
+    };
+    match served {
+        Object::Gateway(gateway) if lacks_guard => gateway.not_understood.replace(INVALID.into()).is_none(),
+        _ => false,
+    }
+}
+
+fn annotated(object: &Object) -> Option<&RouteSet> {
+    if let Object::Gateway(gateway) = object { gateway.annotated().map(Arc::as_ref) } else { None }
+}
+
 fn closed(listener: &ListenerSpec) -> ListenerSpec {
-    ListenerSpec { not_understood: Some("the newest version is invalid".into()), ..listener.clone() }
+    ListenerSpec { not_understood: Some(INVALID.into()), ..listener.clone() }
 }
 
 pub(super) fn outline(object: &Object) -> Protection<'_> {
     let (listeners, frontend) = parts(object);
-    Protection::of_listeners(listeners.iter().map(Arc::as_ref), frontend).outline(|_| true)
+    Protection::of_listeners(listeners.iter().map(Arc::as_ref), frontend)
+        .with_annotations(annotated(object))
+        .outline(|_| true)
 }
 
 fn parts(object: &Object) -> (&[Arc<ListenerSpec>], Option<&FrontendTls>) {

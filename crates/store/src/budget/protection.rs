@@ -98,6 +98,12 @@ impl<'a> Protection<'a> {
         Self { single, ..Self::default() }
     }
 
+    /// Adds the annotations of a Gateway, which cover all its listeners.
+    pub fn with_annotations(mut self, annotated: Option<&RouteSet>) -> Self {
+        self.common.extend(annotated.iter().flat_map(|set| &set.guards));
+        self
+    }
+
     pub fn is_empty(&self) -> bool {
         self.common.is_empty() && self.single.is_empty()
     }
@@ -129,8 +135,8 @@ impl<'a> Protection<'a> {
 
     /// A rule that is cut off or loses its values is still valid, and admits more users.
     pub fn with_claims(mut self, effects: &Effects) -> Self {
-        let of_token = effects.token.as_ref().map(|token| &token.required);
-        let rules = of_token.into_iter().chain(effects.oidc.as_ref().and_then(|oidc| oidc.rules.as_ref()));
+        let of_token = effects.token.iter().flat_map(|token| token.issuers()).map(|(it, _)| &it.required);
+        let rules = of_token.chain(effects.oidc.as_ref().and_then(|oidc| oidc.rules.as_ref()));
         for rule in rules.flat_map(|rules| &rules.0).filter(|_| !self.common.is_empty()) {
             let name = quoted(&rule.name.to_string());
             self.claims

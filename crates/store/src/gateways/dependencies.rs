@@ -8,6 +8,8 @@ use portcullis_snapshot::clusters::ClusterKey;
 
 use crate::objects::gateway::ListenerSpec;
 use crate::objects::{BackendTlsPolicy, Gateway, Kind, ListenerSet, Object, ObjectName};
+use crate::routes::RouteSet;
+use crate::routes::effects::Effects;
 use crate::routes::gateway::{GatewayRoute, ObjectKey};
 
 pub(super) trait Dependent {
@@ -57,12 +59,35 @@ pub(super) fn clusters_of_listeners(listeners: &[Arc<ListenerSpec>]) -> BTreeSet
     listeners.iter().flat_map(|it| &it.filters).filter_map(|filter| filter.backend.cluster(false)).collect()
 }
 
+pub(super) fn references_of(annotated: Option<&Arc<RouteSet>>) -> impl Iterator<Item = ObjectKey> {
+    annotated.into_iter().flat_map(|set| &set.references).map(|it| (it.kind, it.name.clone()))
+}
+
+/// Those of its listeners and of its annotations.
+pub(super) fn clusters_of_gateway(gateway: &Gateway) -> BTreeSet<ClusterKey> {
+    let mut all = clusters_of_listeners(&gateway.listeners);
+    all.extend(gateway.annotated().into_iter().flat_map(|set| clusters_of_annotations(&set.effects)));
+    all
+}
+
+fn clusters_of_annotations(effects: &Effects) -> impl Iterator<Item = ClusterKey> {
+    let others = effects.other_services().map(|(_, backend)| ClusterKey {
+        service: backend.service.clone(),
+        port: backend.port.clone(),
+        by_service: false,
+    });
+    others.chain(effects.backend.fallback.as_ref().map(ClusterKey::default_of))
+}
+
 impl Dependent for Gateway {
     fn dependencies(&self) -> BTreeSet<ObjectKey> {
         let client = self.client_certificate.iter().map(|secret| (Kind::Secret, secret.name.clone()));
         let authorities = self.frontend.all().flat_map(|validation| &validation.authorities);
         let authorities = authorities.map(|it| (it.authority_kind(), it.name.clone()));
-        with_grants(&self.metadata.name, targets_of(&self.listeners).chain(client).chain(authorities))
+        let mut all =
+            with_grants(&self.metadata.name, targets_of(&self.listeners).chain(client).chain(authorities));
+        all.extend(references_of(self.annotated()));
+        all
     }
 }
 
@@ -89,8 +114,7 @@ impl Dependent for GatewayRoute {
             // UDP endpoints are compiled with the route. The key stands for all slices of the Service.
             all.extend(backends(Kind::EndpointSlice));
         }
-        let references = self.annotated.iter().flat_map(|set| &set.references);
-        all.extend(references.map(|reference| (reference.kind, reference.name.clone())));
+        all.extend(references_of(self.annotated.as_ref()));
         all.extend(self.parents.iter().filter_map(|parent| self.parent_key(parent)));
         all.insert(namespace_of(&self.owner.name));
         all
@@ -102,12 +126,6 @@ pub(super) fn clusters_of(route: &GatewayRoute) -> BTreeSet<ClusterKey> {
     if route.owner.kind == Kind::UdpRoute {
         return BTreeSet::new();
     }
-    let effects = route.effects();
-    let others = effects.other_services().map(|(_, backend)| ClusterKey {
-        service: backend.service.clone(),
-        port: backend.port.clone(),
-        by_service: false,
-    });
-    let fallback = effects.backend.fallback.as_ref().map(ClusterKey::default_of);
-    route.backends().filter_map(|backend| route.cluster(backend)).chain(others).chain(fallback).collect()
+    let of_rules = route.backends().filter_map(|backend| route.cluster(backend));
+    of_rules.chain(clusters_of_annotations(route.effects())).collect()
 }

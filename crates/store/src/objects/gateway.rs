@@ -6,12 +6,15 @@ use portcullis_base::names::HostPattern;
 
 pub use super::gateway_fields::DEFAULT_CERTIFICATE;
 use super::gateway_fields::{self as fields, check, check_object};
-use super::gateway_route::auth_filter;
+use super::gateway_route::{annotated, auth_filter};
 use super::label_selector::LabelSelector;
 use super::metadata::decode_map;
 use super::reference_grant::{Referent, decode_authority, decode_referent};
-use super::{Diagnostics, Element, Field, Metadata};
+use super::{Diagnostics, Element, Field, Kind, Metadata};
+use crate::annotations::of_gateway;
 use crate::routes::gateway::{AuthFilterRef, GROUP};
+use crate::routes::guards::NamedGuard;
+use crate::routes::{Owner, RouteSet};
 
 /// `gateway.networking.k8s.io/v1 GatewayClass`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +51,31 @@ pub struct Gateway {
     pub service_annotations: BTreeMap<String, String>,
     /// Description of fields that could restrict access, outside of listeners.
     pub not_understood: Option<Box<str>>,
+    /// Set if its annotations apply to its routes.
+    pub for_routes: Option<ForRoutes>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ForRoutes {
+    /// The annotations, as a route set without rules.
+    pub annotated: Arc<RouteSet>,
+    /// Those that a route can override, with their values.
+    pub defaults: Box<[(&'static str, Box<str>)]>,
+}
+
+impl ForRoutes {
+    fn read(metadata: &Metadata) -> Option<Self> {
+        let owner = Owner { kind: Kind::Gateway, name: metadata.name.clone(), created: metadata.created };
+        let selected = of_gateway::select(&owner.object(), &metadata.annotations)?;
+        let metadata = Metadata { annotations: selected.annotations, ..metadata.clone() };
+        let mut set = annotated::read_all(&owner, &metadata);
+        if let Some(name) = selected.refusal {
+            Arc::make_mut(&mut set.effects).refusal = Some(name);
+            set.guards = set.guards.iter().copied().chain([NamedGuard { name, digest: 0 }]).collect();
+        }
+        set.diagnostics = selected.diagnostics.into_iter().chain(set.diagnostics).collect();
+        Some(Self { annotated: set.into(), defaults: selected.defaults.into() })
+    }
 }
 
 /// `spec.tls.frontend`: client certificate validation of HTTPS listeners.
@@ -141,6 +169,11 @@ impl GatewayClass {
 }
 
 impl Gateway {
+    /// The annotations that apply to its routes.
+    pub fn annotated(&self) -> Option<&Arc<RouteSet>> {
+        self.for_routes.as_ref().map(|it| &it.annotated)
+    }
+
     pub fn requested_addresses(&self) -> impl Iterator<Item = &str> {
         self.requested.iter().filter_map(|address| address.value.as_deref())
     }
@@ -174,6 +207,7 @@ impl Gateway {
         let backend = tls.member("backend");
         let client_certificate = backend.get("clientCertificateRef");
         Some(Self {
+            for_routes: ForRoutes::read(&metadata),
             metadata,
             generation: generation(object),
             class,

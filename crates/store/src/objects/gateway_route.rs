@@ -3,7 +3,7 @@
 //! An unsupported value or an unknown field closes its rule, because ignoring a condition or a filter could expose a
 //! backend. An unknown field outside of rules closes all of them.
 
-mod annotated;
+pub(super) mod annotated;
 mod attempts;
 pub(super) mod auth_filter;
 mod covering;

@@ -14,10 +14,12 @@ use portcullis_snapshot::oidc::Credentials;
 use portcullis_snapshot::passwords::Users;
 use portcullis_tls::client_auth::ClientCa;
 use portcullis_tls::tickets::{SharedKeys, TicketKey};
+use portcullis_tokens::keys::{KeySet, KeySetError};
 use zeroize::Zeroizing;
 
 pub use self::oidc::CredentialsError;
 use super::{Diagnostics, Field, Kind, Metadata};
+use crate::routes::tokens::KEY_SET_KEYS;
 
 /// `type` of Secrets with session ticket keys. Only these may have values other than PEM.
 pub const TICKET_KEYS_TYPE: &str = "portcullis.dev/session-ticket-keys";
@@ -63,6 +65,8 @@ pub struct UserLists {
     /// `auth-map`: each key is a user name. `None` if the Secret has a certificate.
     pub map: Option<Arc<Users>>,
     pub api_keys: Arc<ApiKeys>,
+    /// The keys of an issuer of tokens (`jwt-jwks-secret`).
+    pub key_set: Option<Result<Arc<KeySet>, KeySetError>>,
 }
 
 /// In PEM.
@@ -299,7 +303,9 @@ fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists 
     }
     let api_keys = ApiKeys::new(values.iter().map(|(name, key)| (name.as_str(), key.as_slice())));
     let oidc_client = oidc::decode(|key| decode_value(object, key, diagnostics));
-    UserLists { oidc_client, file, map: Some(Arc::new(users)), api_keys: api_keys.into() }
+    let key_set =
+        KEY_SET_KEYS.iter().find_map(|key| Some(KeySet::from_json(values.get(*key)?).map(Arc::new)));
+    UserLists { key_set, oidc_client, file, map: Some(Arc::new(users)), api_keys: api_keys.into() }
 }
 
 /// A value that was written with `echo` ends with a line break, which is not part of it.

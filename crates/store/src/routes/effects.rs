@@ -25,22 +25,19 @@ use portcullis_snapshot::error_pages::ErrorPages;
 use portcullis_snapshot::external_auth::AuthCache;
 use portcullis_snapshot::fixed_response::FixedResponse;
 use portcullis_snapshot::limits::{DownloadRate, Limits};
-use portcullis_snapshot::providers::KeySource;
 use portcullis_snapshot::redirects::{Location, Redirect};
 use portcullis_snapshot::retries::RetryRules;
 use portcullis_snapshot::rewrites::{PathTarget, Template, UrlTarget};
 use portcullis_snapshot::route_policy::{
     BackendProtocol, HttpsRedirect, Persistence, RoutePolicy, StatedPolicy,
 };
-use portcullis_snapshot::tokens::TokenSource;
 use portcullis_snapshot::traces::TraceOptions;
 use portcullis_tls::policy::CipherPreference;
-use portcullis_tokens::claims::ClaimName;
-use portcullis_tokens::rules::ClaimRules;
-use portcullis_tokens::token::Audiences;
 
 use super::backend_host::BackendHost;
 use super::oidc::StatedOidc;
+pub use super::tokens::StatedProvider;
+use super::tokens::StatedToken;
 use super::{ServiceBackend, references::SecretNameError};
 
 /// Options for the requests of a rule.
@@ -134,27 +131,6 @@ pub struct Rewriting {
 pub struct Sources {
     pub allowed: Option<Box<[IpNet]>>,
     pub denied: Option<Box<[IpNet]>>,
-}
-
-/// An issuer of tokens.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct StatedProvider {
-    /// Empty if it is not set.
-    pub issuer: Box<str>,
-    pub keys: KeySource,
-    /// Secret whose `ca.crt` replaces the public roots.
-    pub ca_secret: Option<Result<ObjectName, SecretNameError>>,
-    pub namespace: Arc<str>,
-}
-
-/// The annotations `jwt-*`. Any of them makes the routes require a token.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct StatedToken {
-    pub provider: StatedProvider,
-    pub audiences: Option<Audiences>,
-    pub source: TokenSource,
-    pub required: ClaimRules,
-    pub fields: Box<[(HeaderName, ClaimName)]>,
 }
 
 /// The annotations `api-key-*`. Any of them makes the routes require a key.
@@ -442,6 +418,32 @@ impl Effects {
             .chain(mirror)
             .filter_map(|(name, server)| Some((name, server.service.as_ref()?)));
         named.chain(self.passed.iter().map(|passed| (passed.annotation, &passed.backend)))
+    }
+
+    /// The options of a route with the defaults of its Gateway. `own` are the names of its annotations.
+    #[must_use]
+    pub fn under(&self, gateway: &Self, own: &[&str]) -> Self {
+        let mut all = self.clone();
+        // The Gateway's `satisfy` is about its own guards.
+        all.policy = StatedPolicy { satisfy: self.policy.satisfy, ..self.policy.or(&gateway.policy) };
+        if self.https == HttpsEffects::default() {
+            all.https = gateway.https.clone();
+        }
+        if !own.contains(&"enable-cors") {
+            all.cors = gateway.cors.clone();
+        }
+        if !["affinity", "load-balance", "upstream-hash-by"].iter().any(|name| own.contains(name)) {
+            (all.affinity, all.hash_by) = (gateway.affinity.clone(), gateway.hash_by.clone());
+        }
+        all.downloads.rate = self.downloads.rate.or(gateway.downloads.rate);
+        all.downloads.after = self.downloads.after.or(gateway.downloads.after);
+        if let Some(defaults) = &gateway.backend.retries {
+            let retries = all.backend.retries();
+            retries.causes = retries.causes.take().or_else(|| defaults.causes.clone());
+            (retries.tries, retries.timeout) =
+                (retries.tries.or(defaults.tries), retries.timeout.or(defaults.timeout));
+        }
+        all
     }
 
     /// Combines the options with `defaults`. `compile` adds the contents of other objects.

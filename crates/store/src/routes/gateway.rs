@@ -80,11 +80,13 @@ impl GatewayRoute {
         certificates.is_some_and(|it| it.secret.is_some() || it.protection().is_some())
     }
 
-    /// A guard that can only be enforced for HTTP requests: any except address lists and limits.
+    /// The names of its annotations.
+    pub fn own_annotations(&self) -> &[&'static str] {
+        self.annotated.as_ref().map_or(&[], |set| &set.own_annotations)
+    }
+
     pub fn http_restriction(&self) -> Option<&'static str> {
-        let names = self.annotated.as_ref()?.own_annotations.iter().copied();
-        let is_for_connections = |name: &str| name.ends_with("-source-range") || name.contains("limit");
-        names.filter_map(guard_annotations::named).find(|name| !is_for_connections(name))
+        self.annotated.as_ref()?.http_restriction()
     }
 
     /// Whether an annotation or a filter may restrict HTTP requests.
@@ -104,6 +106,19 @@ impl GatewayRoute {
     /// `None` if the backend is not a port of a Service.
     pub fn cluster(&self, backend: &BackendRef) -> Option<ClusterKey> {
         backend.cluster(self.effects().backend.by_service == Some(true))
+    }
+}
+
+impl RouteSet {
+    /// For the annotations of a route or Gateway: a guard that can only be enforced for HTTP requests, which is any
+    /// except address lists and limits.
+    pub fn http_restriction(&self) -> Option<&'static str> {
+        let is_for_connections = |name: &str| name.ends_with("-source-range") || name.contains("limit");
+        self.own_annotations
+            .iter()
+            .copied()
+            .filter_map(guard_annotations::named)
+            .find(|name| !is_for_connections(name))
     }
 }
 

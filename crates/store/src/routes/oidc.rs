@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::names::object::ObjectName;
-use portcullis_tokens::claims::ClaimName;
+use portcullis_snapshot::oidc::ClientOptions;
 use portcullis_tokens::rules::ClaimRules;
 
 use super::references::SecretNameError;
@@ -15,9 +15,8 @@ pub struct StatedOidc {
     pub issuer: Option<(Box<str>, Arc<str>)>,
     pub secret: Option<ObjectName>,
     pub rules: Option<ClaimRules>,
-    /// Sorted, with `openid`.
-    pub scopes: Option<Box<str>>,
+    pub options: ClientOptions,
     pub lifetime: Option<Duration>,
-    pub passed_groups: Option<ClaimName>,
+    pub after_logout: Option<Box<str>>,
     pub ca_secret: Option<Result<ObjectName, SecretNameError>>,
 }

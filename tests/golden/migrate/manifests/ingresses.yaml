@@ -528,3 +528,17 @@ spec:
     http:
       paths:
       - { path: '/', pathType: ImplementationSpecific, backend: { service: { name: next, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: beside-the-settings
+  annotations:
+    nginx.ingress.kubernetes.io/configuration-snippet: set $internal 1; limit_req zone=clients burst=5;
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: beside.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }

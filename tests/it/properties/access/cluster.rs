@@ -4,6 +4,7 @@ use std::fmt;
 
 use fastrand::Rng;
 use portcullis::testing::certificates::Authority;
+use portcullis_tokens::testing::Signer;
 use serde_json::{Value as Json, json};
 
 use super::model::{Header, Value, rule};
@@ -96,6 +97,8 @@ impl<'a> Cluster<'a> {
             namespace.secret("keys", json!({"ann": API_KEY})),
             config_map("edge", json!({"X-Edge": "1", "X-Debug": ""})),
             config_map("token", json!({"X-Edge": "1", "X-Debug": "", "Authorization": "Bearer robot"})),
+            config_map("keys", json!({"jwks": Signer::new("robots").key_set()})),
+            config_map("without-key", json!({"X-API-Key": ""})),
             config_map("login", json!({"X-Realm": "shop"})),
             config_map("response", json!({"X-Frame-Options": "DENY"})),
         ];

@@ -40,11 +40,13 @@ pub struct Tokens {
     pub invalid: Vec<String>,
 }
 
-/// The place of an `ExternalAuth` filter.
+/// The place of an `ExternalAuth` filter, which no `satisfy` of the route affects.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Filter {
     Rule,
     Listener,
+    /// No filter, but the same Service as `auth-url` of the Gateway.
+    Gateway,
 }
 
 #[derive(Clone, Copy, PartialEq)]

@@ -80,7 +80,7 @@ impl Builder<'_> {
         if self.parent.is_none() || one_in(rng, 3) {
             return;
         }
-        let place = *site.filter.insert(pick(rng, &[Filter::Rule, Filter::Listener]));
+        let place = *site.filter.insert(pick(rng, &[Filter::Rule, Filter::Listener, Filter::Gateway]));
         let mut allowed = vec![PROBE, "X-Badge"];
         // Only a listener could pass on the key.
         allowed.extend((place == Filter::Rule).then_some("X-API-Key"));
@@ -90,6 +90,18 @@ impl Builder<'_> {
         let filters = json!([{"type": "ExternalAuth", "externalAuth": auth}]);
         if place == Filter::Rule {
             self.rule["filters"] = filters;
+        } else if place == Filter::Gateway {
+            let name = format!("site-{}", self.number);
+            let mut gateway = cluster.namespace.gateway(&name, &listeners(Some(&site.host), "Same"));
+            gateway["metadata"]["annotations"] = json!({
+                "portcullis.dev/apply-to-routes": "true",
+                "portcullis.dev/auth-url": "http://guard.shop.svc.cluster.local/",
+                "portcullis.dev/auth-response-headers": "X-Holder, X-Level",
+                "portcullis.dev/auth-proxy-set-headers": "without-key",
+            });
+            self.parent = Some(parent(&gateway));
+            self.route = cluster.route(&name, self.parent.as_ref(), &site.host);
+            site.objects.push(gateway);
         } else {
             let (name, mut listeners) =
                 (format!("site-{}", self.number), listeners(Some(&site.host), "Same"));
@@ -265,10 +277,17 @@ impl Builder<'_> {
         if !one_in(rng, 3) {
             return;
         }
-        route.annotate("jwt-issuer", &issuer.url).annotate("jwt-audiences", &site.host);
-        route
-            .annotate("jwt-required-claims", "role = staff")
-            .annotate("jwt-claim-headers", "X-Subject: sub, X-Team: team");
+        if rng.bool() {
+            route.annotate("jwt-issuer", &issuer.url).annotate("jwt-audiences", &site.host);
+            route.annotate("jwt-required-claims", "role = staff");
+        } else {
+            // The laxer rules of the first entry must not apply to tokens of the second.
+            let lax = json!({"issuer": "robots", "audiences": "*", "jwks-config-map": "keys"});
+            let strict =
+                json!({"issuer": issuer.url, "audiences": site.host, "required-claims": "role = staff"});
+            route.annotate("jwt-issuers", json!([lax, strict]).to_string());
+        }
+        route.annotate("jwt-claim-headers", "X-Subject: sub, X-Team: team");
         let (field, scheme) = if site.password.is_some() {
             route.annotate("jwt-source", "header X-Token");
             ("x-token", "")
@@ -282,7 +301,12 @@ impl Builder<'_> {
             issuer.token(claims)
         };
         let forged = ["first", "unknown"].map(|key| Signer::new(key).sign(&issuer.claims(claims.clone())));
-        let invalid = [with("aud", json!("shop")), with("role", json!("guest")), with("exp", json!(1))];
+        let invalid = [
+            with("aud", json!("shop")),
+            with("role", json!("guest")),
+            with("exp", json!(1)),
+            with("iss", json!("robots")),
+        ];
         let invalid = invalid.iter().chain(&forged).map(|token| format!("{scheme}{token}")).collect();
         site.tokens = Some(Tokens { field, valid: format!("{scheme}{}", issuer.token(claims)), invalid });
 
@@ -291,7 +315,8 @@ impl Builder<'_> {
         site.backend_headers
             .extend([Header { name: "x-subject", value, origin }, rule("x-team", "", origin)]);
         // The route of the public page has the same login service, but no such annotation.
-        site.login_headers.extend((!site.has_public_page).then(|| rule("x-subject", "", origin)));
+        let subject = Header { name: "x-subject", value: Value::Own, origin };
+        site.login_headers.extend((!site.has_public_page).then_some(subject));
     }
 
     fn oidc(&mut self) {
@@ -300,15 +325,23 @@ impl Builder<'_> {
             return;
         }
         let mut entrance = self.sibling("enter", &self.site.host);
+        let passes_token = self.rng.bool();
         for (route, rules) in [(&mut self.route, "groups = staff"), (&mut entrance, "sub")] {
             route.annotate("oidc-issuer", self.cluster.provider.issuer()).annotate("oidc-secret", "oidc");
             route.annotate("oidc-allow", rules);
+            if passes_token {
+                route
+                    .annotate("oidc-access-token-header", "X-Access-Token")
+                    .annotate("oidc-renew-interval", "1h");
+            }
         }
         self.site.objects.push(entrance.path("Prefix", "/enter", "public").object());
         let origin = "oidc-issuer";
         let value = if self.site.satisfy_any { Value::Own } else { Value::Exactly("u1".into()) };
         let absent = ["x-auth-request-email", "x-forwarded-user"].map(|name| rule(name, "", origin));
         self.site.backend_headers.push(Header { name: "x-auth-request-user", value, origin });
+        let token = passes_token.then_some(Header { name: "x-access-token", value: Value::Own, origin });
+        self.site.backend_headers.extend(token);
         self.site.backend_headers.extend(absent.clone());
         self.site.login_headers.extend(absent);
     }

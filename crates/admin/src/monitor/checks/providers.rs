@@ -18,10 +18,7 @@ impl Checks<'_> {
 
     /// Requests cause the fetches, so a provider has no problem before the first one that needs it.
     pub fn provider(&self, served: &ServedRoute) -> Option<Problem> {
-        let policy = &served.route.policy;
-        let of_token = policy.authentication.token().map(|auth| (&auth.provider, "jwt"));
-        let of_login = policy.authentication.oidc().map(|login| (&login.client.provider, "oidc"));
-        let problems = of_token.into_iter().chain(of_login).filter_map(|(provider, prefix)| {
+        let problems = served.policies().flat_map(|it| it.authentication.providers()).filter_map(|(provider, prefix)| {
             let (Outage { error, since }, has_keys) =
                 self.configuration.providers.as_ref()?.outage(provider)?;
             let (state, symptom, consequence) = match has_keys {

@@ -179,6 +179,7 @@ topics! {
             "Provide the [file](geoip.md), or raise the memory limit.";
         GuardOutranked: "Another route, a rewrite, a `location` or TLS passthrough serves the requests without this access rule.",
             "Give that the same rule, or change its path or host.";
+        DoubtfulClaimRule: "A rule on claims probably admits no user, or too many.", "Write it as the message says.";
         InvalidClientCa: "The CA for client certificates is invalid.", "Correct `ca.crt` and `ca.crl`.";
         InvalidClientCredentials: "The Secret of a login is incomplete or invalid.",
             "Correct its keys; see [login](login.md).";
@@ -208,6 +209,8 @@ topics! {
             "If you trust it, add it to `subrequest-namespaces`.";
         SubrequestWithoutRoute: "No route serves the URL of a subrequest.", "Add a rule for its path.";
         UnusableApiKeys: "Entries of the Secret are ignored as API keys.", "Replace them as the message says.";
+        UnusableKeySet: "The keys of an issuer of tokens are missing or invalid.",
+            "Correct the [source of the keys](tokens.md#keys).";
         UnusableUsers: "Users of the Secret are ignored.", "Use a [supported hash](annotations.md#auth-secret).";
         UnverifiedClients: "Clients with self-signed certificates are allowed.",
             "Let the backend check `ssl-client-verify`.";

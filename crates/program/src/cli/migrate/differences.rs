@@ -214,6 +214,20 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         request: conditions::passthrough_backend_tls,
     },
     Difference {
+        reason: "SettingsSnippetFirst",
+        subject: "a variable that the setting location-snippet also uses",
+        message: "The setting location-snippet runs first, so it does not see what configuration-snippet assigns. In \
+                  ingress-nginx it runs last: move the condition into the annotation.",
+        request: conditions::settings_snippet_first,
+    },
+    Difference {
+        reason: "RateRulesAddUp",
+        subject: "limit_req in a snippet and in the settings",
+        message: "The limit_req of the settings applies too, and is no dry run. In ingress-nginx the directives of the \
+                  Ingress replace it.",
+        request: conditions::rate_rules_add_up,
+    },
+    Difference {
         reason: "AllServerSnippets",
         subject: "several server-snippets on a host",
         message: "The server-snippet of every Ingress of the host applies. ingress-nginx uses only that of the \
@@ -358,7 +372,8 @@ pub(super) const GENERAL: &[General] = &[
                   on a host with access rules, a rewritten path starts with one slash. ingress-nginx forwards both \
                   as they are. It also matches rules against the decoded path; here, a \
                   request gets 400 if that, the path without ;parameters, or a rewrite to the same Service would \
-                  avoid access rules.",
+                  avoid access rules. A rewrite keeps %2F where it puts a group into a query or a redirect, and never \
+                  escapes an escape again.",
     },
     General {
         reason: "NoUpgradeToHttp",
@@ -402,7 +417,8 @@ pub(super) const GENERAL: &[General] = &[
         reason: "SnippetRulesAddUp",
         request: "header rules in server-snippet or in several if blocks",
         message: "All of them apply. In ingress-nginx only the last true if counts, the proxy_set_header of \
-                  server-snippet has no effect, and its add_header has none beside auth-url or another add_header.",
+                  server-snippet has no effect, and its add_header has none beside auth-url or another add_header. \
+                  The page of an error_page there lacks the headers of the route.",
     },
     General {
         reason: "VariableValues",

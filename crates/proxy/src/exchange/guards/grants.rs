@@ -24,6 +24,8 @@ pub struct Grant {
     pub route: Arc<Route>,
     pub api_key: Option<KeyId>,
     pub user: Option<Credentials>,
+    /// That of the Gateway, if the route has given another one.
+    pub outer: Option<Rc<Self>>,
 }
 
 /// The grant of one exchange.

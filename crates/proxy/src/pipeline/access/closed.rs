@@ -46,7 +46,8 @@ pub fn check_route(route: &Route) -> Result<(), Box<Refusal>> {
         _ => Refusal::new(
             reason,
             format!(
-                "the route is closed: the annotation {annotation} of its Ingress is invalid or not supported"
+                "the route is closed: the annotation {annotation} of its {} is invalid or not supported",
+                route.kind
             ),
         ),
     })

@@ -15,6 +15,7 @@ use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_settings::snippets::script::{Course, Run, ScriptOutcome};
 use portcullis_snapshot::external_auth::ExternalAuth;
 use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::oidc::USER_FIELDS;
 use portcullis_snapshot::subrequests::{Fault, Purpose, is_same_resource};
 use portcullis_telemetry::reasons::Reason;
 
@@ -39,10 +40,14 @@ const SENDER: &str = "nginx-ingress-controller";
 const CONDITIONS: [HeaderName; 6] =
     [IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE];
 
+type Known = [(HeaderName, HeaderValue)];
+
+/// `known` is what earlier rules have verified about the client.
 pub async fn check(
     request: &ClientRequest<'_>,
     matched: &Matched,
     auth: &ExternalAuth,
+    known: &Known,
     context: &mut RequestContext<'_>,
 ) -> RuleOutcome {
     let of_snippet = run_snippet(request, &matched.route, auth, &mut context.scripted);
@@ -50,7 +55,7 @@ pub async fn check(
         Some(status) => {
             Refusal::check_work().map(|()| Rc::new(LoginResponse { status, headers: Fields::new() }))
         }
-        None => response_for(request, matched, auth, context.scripted.as_deref()).await,
+        None => response_for(request, matched, auth, known, context.scripted.as_deref()).await,
     };
     if let Some(id) = request.subrequest_id() {
         context.record.set_request_id(id);
@@ -62,7 +67,11 @@ pub async fn check(
     let lines =
         |name: &HeaderName| headers.get_all(name).filter(|it| !it.is_empty()).map(Value::owned).collect();
     if headers.contains(SET_COOKIE) {
-        let cookies = LoginCookies { lines: lines(&SET_COOKIE), for_all_statuses: auth.always_set_cookie };
+        let of_gateway = context.login_cookies.take().map(|it| it.lines).unwrap_or_default();
+        let cookies = LoginCookies {
+            lines: [of_gateway, lines(&SET_COOKIE)].concat(),
+            for_all_statuses: auth.always_set_cookie,
+        };
         context.login_cookies = Some(Box::new(cookies));
     }
     // nginx reads the variables in the subrequest, whose response is that of the service.
@@ -119,6 +128,7 @@ async fn response_for(
     request: &ClientRequest<'_>,
     matched: &Matched,
     auth: &ExternalAuth,
+    known: &Known,
     scripted: Option<&Scripted>,
 ) -> Result<Rc<LoginResponse>, Box<Refusal>> {
     let connection = request.visitor().connection;
@@ -126,18 +136,18 @@ async fn response_for(
     let values = scripted::values(scripted, request, Some(&matched.route));
     let url = url_for(request, auth, scripted, &values)?;
     let route = scripted.and_then(|scripted| scripted.base.as_ref()).unwrap_or(&matched.route);
-    let key = auth
-        .cache
-        .as_ref()
-        .and_then(|cache| CacheKey::new(cache, route, &url, client_of(request, route), &values));
+    let key = auth.cache.as_ref().and_then(|cache| {
+        let ([name, token], users) = (client_of(request, route), users_of(request, known));
+        CacheKey::new(cache, route, &url, [name, &[token, &users].join(&b'\n')], &values)
+    });
     Refusal::check_work()?;
-    if let Some(known) = key.as_ref().and_then(|key| cache.get(key, request.headers(), deadlines.now())) {
-        return Ok(known);
+    if let Some(cached) = key.as_ref().and_then(|key| cache.get(key, request.headers(), deadlines.now())) {
+        return Ok(cached);
     }
     if is_returned(request) && is_same_resource(&url, &request.url()) {
         return Err(misconfigured(Fault::Loop));
     }
-    let (receiver, outgoing) = subrequest_for(request, matched, auth, &url, &values)?;
+    let (receiver, outgoing) = subrequest_for(request, matched, auth, known, &url, &values)?;
     let head = match receiver.send(outgoing, request.visitor().settings.retries).await {
         Ok(head) => head,
         Err(error) => {
@@ -174,6 +184,13 @@ fn client_of<'a>(request: &'a ClientRequest<'_>, route: &'a Route) -> [&'a [u8];
     [name.map(Value::as_bytes), token].map(Option::unwrap_or_default)
 }
 
+/// Likewise for the user of a login, whose cookie is withheld. That of a Gateway is in the request already.
+fn users_of(request: &ClientRequest<'_>, known: &Known) -> Vec<u8> {
+    let of_gateway =
+        USER_FIELDS.iter().map(|name| request.headers().get(name).map_or(&[][..], Value::as_bytes));
+    Vec::from_iter(of_gateway.chain(known.iter().map(|(_, value)| value.as_bytes()))).join(&b'\n')
+}
+
 /// The status that stands for a missing response. No status of these allows, challenges or denies.
 fn status_for(error: &SubrequestError) -> Result<StatusCode, Box<Refusal>> {
     match error {
@@ -195,7 +212,8 @@ pub fn check_receiver(
     scripted: Option<&Scripted>,
 ) -> Result<(), Box<Refusal>> {
     let values = scripted::values(scripted, request, Some(&matched.route));
-    subrequest_for(request, matched, auth, &url_for(request, auth, scripted, &values)?, &values).map(drop)
+    subrequest_for(request, matched, auth, &[], &url_for(request, auth, scripted, &values)?, &values)
+        .map(drop)
 }
 
 fn url_for(
@@ -217,10 +235,12 @@ fn subrequest_for(
     request: &ClientRequest<'_>,
     matched: &Matched,
     auth: &ExternalAuth,
+    known: &Known,
     url: &Uri,
     values: &RequestValues<'_>,
 ) -> Result<(Receiver, Outgoing), Box<Refusal>> {
-    let (target, fields) = (subrequest::target_of(url), fields_for(request, matched, auth, url, values));
+    let (target, fields) =
+        (subrequest::target_of(url), fields_for(request, matched, auth, known, url, values));
     let outgoing = Outgoing { method: auth.method.clone(), target, fields, body: RequestBody::Empty };
     let receiver =
         Receiver::find(request, &matched.route, Purpose::Login(&auth.url), &auth.server, url, &outgoing);
@@ -233,6 +253,7 @@ fn fields_for(
     request: &ClientRequest<'_>,
     matched: &Matched,
     auth: &ExternalAuth,
+    known: &Known,
     url: &Uri,
     values: &RequestValues<'_>,
 ) -> OutgoingFields {
@@ -264,6 +285,7 @@ fn fields_for(
     // The service could take them for the claims of a verified token. Those that can have credentials are still there.
     let of_token = matched.route.policy.authentication.token().into_iter().flat_map(|it| &it.fields);
     of_token.for_each(|(name, _)| writer.set(name, None));
+    writer.set_all(known);
     if afford(auth.request_fields.len(), writer.headers.len()) {
         auth.request_fields.iter().for_each(|(name, value)| writer.set(name, filled(value, values)));
     }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::hosts::guards::Guard;
@@ -19,26 +20,31 @@ use crate::pipeline::shared::Pipeline;
 /// Grants between two turns of the other tasks.
 const BATCH: usize = 128;
 
-/// `None` unless a key or a password was accepted.
+/// `outer` is that of the Gateway. It is the result unless a key or a password was accepted.
 pub fn new(
     request: &ClientRequest<'_>,
     route: &Arc<Route>,
     scripted: Option<&Scripted>,
     Accepted { api_key, user, .. }: Accepted,
+    outer: Option<Rc<Grant>>,
 ) -> Option<Rc<Grant>> {
-    (api_key.is_some() || user.is_some()).then(|| {
-        let mut path = scripted::selecting_target(scripted, request);
-        path.truncate(path.find('?').unwrap_or(path.len()));
-        let (site, host) = (request.visitor().connection.site, request.host().map(Box::from));
-        Rc::new(Grant { site, host, path, route: route.clone(), api_key, user })
-    })
+    if api_key.is_none() && user.is_none() {
+        return outer;
+    }
+    let mut path = scripted::selecting_target(scripted, request);
+    path.truncate(path.find('?').unwrap_or(path.len()));
+    let (site, host) = (request.visitor().connection.site, request.host().map(Box::from));
+    Some(Rc::new(Grant { site, host, path, route: route.clone(), api_key, user, outer }))
 }
 
 pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
     for batch in open.chunks(BATCH) {
         for exchange in batch {
-            if !holds(&pipeline, &exchange.grant).await {
-                pipeline.worker.exchanges.revoke(exchange);
+            for grant in [&exchange.grant].into_iter().chain(&exchange.grant.outer) {
+                if !holds(&pipeline, grant).await {
+                    pipeline.worker.exchanges.revoke(exchange);
+                    break;
+                }
             }
         }
         yield_now().await;
@@ -49,6 +55,10 @@ pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
 async fn holds(pipeline: &Pipeline, grant: &Grant) -> bool {
     let current = pipeline.worker.with_snapshot(|snapshot| current_route(snapshot, grant));
     let Some(route) = current else { return false };
+    if grant.route.kind == Kind::Gateway && route.kind != Kind::Gateway {
+        // The Gateway has no guards any more.
+        return true;
+    }
     if Arc::ptr_eq(&route, &grant.route) {
         return true;
     }
@@ -66,6 +76,10 @@ async fn holds(pipeline: &Pipeline, grant: &Grant) -> bool {
 
 /// The conditions of rules cannot be evaluated without the request, so one of the same object takes precedence.
 fn current_route(snapshot: &Snapshot, grant: &Grant) -> Option<Arc<Route>> {
+    let listener = || snapshot.listener(grant.site, grant.host.as_deref());
+    if let Some(guards) = (grant.route.kind == Kind::Gateway).then(|| listener()?.guards.clone()).flatten() {
+        return Some(guards);
+    }
     let hosts = snapshot.hosts_for(grant.site, grant.host.as_deref());
     let routes = hosts.flat_map(|host| host.routes.find_all(&grant.path)).flat_map(Route::with_alternatives);
     routes

@@ -3,6 +3,7 @@
 //! The gateway stores nothing. A [`flow`] is sealed into `state`, and a [`session`] into a cookie, so any replica
 //! continues what another one has started.
 
+mod authorization;
 pub mod cache;
 pub mod callback;
 mod exchange;
@@ -11,25 +12,30 @@ mod form;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod logout;
+pub mod renewal;
 mod session;
+pub mod sharing;
 #[cfg(any(test, feature = "testing"))]
 mod testing;
 mod user;
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use http::header::ACCEPT;
 use http::{HeaderName, HeaderValue, Method};
 use portcullis_base::clock;
-use portcullis_snapshot::oidc::{CALLBACK_PATH, LOGOUT_PATH, OidcLogin};
+use portcullis_snapshot::oidc::{LOGOUT_PATH, OidcLogin};
 use portcullis_telemetry::reasons::Reason;
 
 use self::cache::OpenSession;
 use self::flow::Flow;
+use self::renewal::Renewed;
 use self::session::Verdict;
-use super::outcome::{Challenge, RuleOutcome};
+use super::outcome::{Challenge, Identity, RuleOutcome};
 use crate::exchange::own_cookies::SetCookies;
 use crate::pipeline::accel::Redirected;
+use crate::pipeline::context::{LoginRole, RequestContext};
 use crate::pipeline::providers;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
@@ -43,21 +49,67 @@ pub enum NoSession {
     Refused(RuleOutcome),
 }
 
-/// Returns the session that allows the request. `cookies` is the `Cookie` field of the client, if it has one of a login.
+/// Sets `allowing` to the session that allows the request.
+#[inline]
 pub async fn check(
     request: &ClientRequest<'_>,
-    login: &OidcLogin,
-    cookies: Option<&HeaderValue>,
-) -> Result<Rc<OpenSession>, RuleOutcome> {
-    match session(request, login, cookies) {
-        Ok(session) => Ok(session),
-        Err(NoSession::Refused(outcome)) => Err(outcome),
-        // Boxed, to keep the future small for a request with a session.
-        Err(NoSession::LogsIn) => Err(Box::pin(start(request, login, cookies)).await),
+    login: &Arc<OidcLogin>,
+    context: &mut RequestContext<'_>,
+    allowing: &mut Option<Rc<OpenSession>>,
+) -> RuleOutcome {
+    match session(request, login, context.own_cookies.as_ref()) {
+        Ok(open) if open.session.tokens.is_none() => {
+            *allowing = Some(open);
+            RuleOutcome::allow()
+        }
+        // Boxed, to keep the future of the common case small.
+        other => Box::pin(with_provider(request, login, other, context, allowing)).await,
     }
 }
 
-/// The part of [`check`] that does not need the provider.
+/// Renews the session if that is due, or starts a login if there is none.
+async fn with_provider(
+    request: &ClientRequest<'_>,
+    login: &Arc<OidcLogin>,
+    mut found: Result<Rc<OpenSession>, NoSession>,
+    context: &mut RequestContext<'_>,
+    allowing: &mut Option<Rc<OpenSession>>,
+) -> RuleOutcome {
+    let (pipeline, client) = (&request.visitor().connection.pipeline, &login.client);
+    if let Ok(open) = &found
+        && let Some(tokens) = &open.session.tokens
+        && renewal::is_due(
+            tokens,
+            tokens.validity(client),
+            pipeline.providers.renewals.replica,
+            clock::seconds(),
+        )
+    {
+        match renewal::renew(pipeline, login, request.host().unwrap_or_default(), open.clone()).await {
+            Ok(Renewed { session, cookies }) => {
+                found = judge(request, login, session);
+                if let Some(cookies) = cookies {
+                    context.filtering.get_or_insert_default().renewed.push(cookies);
+                    context.login_role = LoginRole::Responds;
+                }
+            }
+            Err(refusal) => return RuleOutcome::Unavailable(refusal),
+        }
+    }
+    let outcome = match found {
+        Ok(open) => {
+            let token = allowing.insert(open).session.token_field(client);
+            return RuleOutcome::Allow(Identity(token.into_iter().collect()));
+        }
+        Err(NoSession::Refused(outcome)) => outcome,
+        Err(NoSession::LogsIn) => start(request, login, context.own_cookies.as_ref()).await,
+    };
+    context.login_role = LoginRole::Responds;
+    outcome
+}
+
+/// The part of [`check`] that does not need the provider. `cookies` is the `Cookie` field of the client, if it has one
+/// of a login.
 #[inline]
 pub fn session(
     request: &ClientRequest<'_>,
@@ -70,15 +122,26 @@ pub fn session(
     let cookies =
         cookies.filter(|_| redirected.is_none_or(|it| it.namespace == login.client.provider.namespace));
     let (cache, host) = (&request.visitor().connection.pipeline.sessions, request.host().unwrap_or_default());
-    let session = cookies.and_then(|cookies| cache.open(cookies, &login.client, host));
+    judge(request, login, cookies.and_then(|cookies| cache.open(cookies, &login.client, host)))
+}
+
+#[inline]
+fn judge(
+    request: &ClientRequest<'_>,
+    login: &OidcLogin,
+    session: Option<Rc<OpenSession>>,
+) -> Result<Rc<OpenSession>, NoSession> {
     let verdict = session.as_ref().map_or(Verdict::Expired, |it| it.session.verdict(login, clock::seconds()));
-    let can_log_in = || redirected.is_none() && is_navigation(request);
+    let can_log_in = || request.head().extensions().get::<Redirected>().is_none() && is_navigation(request);
     Err(NoSession::Refused(match (verdict, session) {
         (Verdict::Allowed, Some(session)) => return Ok(session),
         (Verdict::Expired | Verdict::Outdated, _) if can_log_in() => return Err(NoSession::LogsIn),
-        (Verdict::Denied | Verdict::Outdated, _) => RuleOutcome::Deny(Refusal::new(
+        (Verdict::Denied | Verdict::Outdated, Some(open)) => RuleOutcome::Deny(Refusal::new(
             Reason::LoginDenied,
-            format!("access denied for your account; to use another one, open {LOGOUT_PATH}"),
+            format!(
+                "access denied for your account: {}; to use another one, open {LOGOUT_PATH}",
+                open.session.shortfall(login)
+            ),
         )),
         _ => RuleOutcome::Challenge(Challenge::default()),
     }))
@@ -100,26 +163,20 @@ fn is_navigation(request: &ClientRequest<'_>) -> bool {
         || headers.get(ACCEPT).and_then(|it| it.to_str().ok()).is_some_and(|it| it.contains("text/html"));
     request.method() == Method::GET
         && request.visitor().connection.subrequest.is_none()
-        && headers.get(SEC_FETCH_MODE).map_or_else(accepts_page, |mode| mode == "navigate")
+        && match headers.get(SEC_FETCH_MODE) {
+            // A service worker passes a navigation on in this mode.
+            Some(mode) if mode != "same-origin" => mode == "navigate",
+            _ => accepts_page(),
+        }
 }
 
-/// Redirects to the provider (OpenID Connect Core, section 3.1.2.1).
+/// Redirects to the provider.
 async fn start(request: &ClientRequest<'_>, login: &OidcLogin, cookies: Option<&HeaderValue>) -> RuleOutcome {
     let (client, mut new_cookies) = (&login.client, SetCookies::default());
     let metadata = providers::metadata(&request.visitor().connection.pipeline, &client.provider).await;
     let page = metadata.and_then(|metadata| {
         let flow = Flow::start(request.uri(), cookies, &mut new_cookies, clock::seconds())?;
-        let parameters = [
-            ("response_type", "code"),
-            ("client_id", &*client.credentials.client_id),
-            ("redirect_uri", &(request.callback_origin() + CALLBACK_PATH)),
-            ("scope", &client.scopes),
-            ("state", &flow.state(client, request.host().unwrap_or_default())?),
-            ("nonce", &flow.nonce()),
-            ("code_challenge", &flow.challenge()),
-            ("code_challenge_method", "S256"),
-        ];
-        form::url(metadata.authorization_endpoint.as_ref()?, &parameters)
+        authorization::page(request, client, &metadata, &flow)
     });
     match page {
         Some(page) => RuleOutcome::Challenge(Challenge {

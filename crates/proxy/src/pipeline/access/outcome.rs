@@ -95,6 +95,11 @@ impl Tally {
         }
     }
 
+    /// What the rules so far have verified.
+    pub fn identity(&self) -> Option<&Identity> {
+        self.identity.as_ref()
+    }
+
     fn has_objection(&self) -> bool {
         self.challenge.is_some() || self.refusal.is_some()
     }

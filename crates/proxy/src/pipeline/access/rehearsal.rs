@@ -24,7 +24,7 @@ pub fn authenticate(
 ) -> Result<(), Box<Refusal>> {
     let policy = &matched.route.policy;
     let mut tally = Tally::new(policy.satisfy);
-    for rule in policy.authentication.rules() {
+    for rule in policy.authentication.in_order(policy.satisfy) {
         if tally.is_open() {
             tally
                 .add(objection(rule, request, matched, context, needed).unwrap_or_else(RuleOutcome::allow))?;
@@ -46,7 +46,9 @@ fn objection(
             (!auth.is_offered(request.headers())).then(|| api_key::challenge(auth, false))
         }
         AuthRule::Token(auth) => {
-            token::offered(request, auth).map(|_| needed.push(auth.provider.clone())).err()
+            // Of several issuers, only the token tells which one is needed.
+            let only = auth.issuers.iter().filter(|_| auth.issuers.len() == 1).map(|it| it.provider.clone());
+            token::offered(request, auth).map(|_| needed.extend(only)).err()
         }
         AuthRule::Password(auth) => password::offered(request, auth).is_none().then(Challenge::default),
         AuthRule::Service(auth) => {

@@ -8,15 +8,15 @@ use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
 use portcullis_base::fields::{Fields, Value};
-use portcullis_snapshot::tokens::{ACCESS_TOKEN, TokenAuth, TokenSource};
+use portcullis_snapshot::tokens::{ACCESS_TOKEN, TokenAuth, TokenIssuer, TokenSource};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
-use portcullis_tokens::token::{Expected, TokenError};
+use portcullis_tokens::token::TokenError;
 
 use super::outcome::{Challenge, Identity, RuleOutcome};
 use super::token_cache::RouteToken;
 use crate::exchange::headers::is_spelling_of;
-use crate::pipeline::providers::{self, VerifyError};
+use crate::pipeline::providers::{self, Verified, VerifyError};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::shared::Pipeline;
@@ -60,12 +60,11 @@ async fn verify(
     claims: &mut Option<Rc<Claims>>,
 ) -> RuleOutcome {
     let Ok(text) = str::from_utf8(token) else { return failure(TokenError::Malformed.into()) };
-    let expected = Expected::strict(&auth.provider.issuer, &auth.audiences);
-    let verified = match providers::verify(pipeline, &auth.provider, text, expected).await {
+    let (issuer, verified) = match verify_with_issuer(pipeline, auth, text).await {
         Ok(verified) => verified,
         Err(error) => return failure(error),
     };
-    if let Some(rule) = auth.required.first_unmet(&verified.claims) {
+    if let Some(rule) = issuer.required.first_unmet(&verified.claims) {
         let message = format!("the claim {} of the token does not give access", rule.name);
         let mut response = responses::failure(Reason::ClaimMissing.status(), &message, grpc);
         response
@@ -87,6 +86,20 @@ async fn verify(
     let result = RouteToken { fields, claims: kept };
     pipeline.tokens.of_routes.put(auth, token, &verified, (result.clone(), size), clock::now());
     allow(result, claims)
+}
+
+async fn verify_with_issuer<'a>(
+    pipeline: &Rc<Pipeline>,
+    auth: &'a TokenAuth,
+    token: &str,
+) -> Result<(&'a TokenIssuer, Verified), VerifyError> {
+    for issuer in &auth.issuers {
+        match providers::verify_for(pipeline, &issuer.provider, token, &issuer.audiences).await {
+            Err(VerifyError::Invalid(TokenError::Issuer)) => {}
+            outcome => return outcome.map(|verified| (issuer, verified)),
+        }
+    }
+    Err(TokenError::Issuer.into())
 }
 
 pub(super) fn failure(error: VerifyError) -> RuleOutcome {

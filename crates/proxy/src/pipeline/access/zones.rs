@@ -54,8 +54,13 @@ pub async fn admit(
     let values = RequestValues { client: network_of(values.client), ..values };
     let of_owner = scripted.of_owner.as_ref().map(|(variables, _)| variables);
     let (mut counted, mut delay) = (Vec::new(), Duration::ZERO);
+    let stated = blocks.clone().filter_map(|(rates, _)| rates.is_dry_run);
+    let (innermost, is_ever_off) = (stated.clone().next(), stated.clone().any(|is_on| !is_on));
     let rules = blocks.flat_map(|(rates, is_host)| rates.rules.iter().rev().map(move |it| (it, is_host)));
-    let is_dry = |rule: &RateRule| rule.is_dry_run.unwrap_or(definitions.is_some_and(|it| it.is_dry_run));
+    let is_dry = |rule: &RateRule| match rule.is_dry_run {
+        Some(is_on) => is_on && innermost != Some(false),
+        None => !is_ever_off && definitions.is_some_and(|it| it.is_dry_run),
+    };
     for (rule, is_of_host) in rules.clone() {
         // The zone of a rule that is still in use can be gone from the settings.
         let zone = definitions.and_then(|it| it.zone(&rule.zone)).ok_or_else(refusal)?;

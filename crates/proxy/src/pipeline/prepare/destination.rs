@@ -115,8 +115,10 @@ impl Destination {
         let rewrite = self.route.rewrite.as_ref().filter(|_| reads_groups || self.route.policy.is_nginx)?;
         let mut assigned = scripted.map(|it| it.assigned.clone()).unwrap_or_default();
         let path = scripted.map_or(request.path(), |it| it.path(request));
-        if let Some(groups) = rewrite.pattern.as_ref().and_then(|it| it.regex()?.groups(&decoded_path(path)))
-        {
+        // The last expression that has matched supplies the groups.
+        let last =
+            rewrite.pattern.as_ref().filter(|_| rewrite.target.is_some() || assigned.groups.is_empty());
+        if let Some(groups) = last.and_then(|it| it.regex()?.groups(&decoded_path(path))) {
             assigned.groups = groups;
         }
         let rewritten = Rewritten::new(request, &self.route, scripted).ok().and_then(|it| it.target);

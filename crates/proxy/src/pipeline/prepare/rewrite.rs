@@ -3,11 +3,11 @@
 use http::header::HOST;
 use http::{HeaderValue, StatusCode, Uri};
 use portcullis_base::message::Request;
+use portcullis_snapshot::clusters::Cluster;
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::rewrites::{RewriteError, Spelling};
 use portcullis_telemetry::reasons::Reason;
 
-use super::destination::Destination;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::X_FORWARDED_PREFIX;
 use crate::pipeline::receive::request::ClientRequest;
@@ -28,7 +28,8 @@ pub struct Rewritten {
 #[inline]
 pub fn plan(
     request: &ClientRequest<'_>,
-    Destination { route, cluster, .. }: &Destination,
+    route: &Route,
+    cluster: &Cluster,
     scripted: &mut Option<Box<Scripted>>,
 ) -> Result<Option<Box<Rewritten>>, Box<Refusal>> {
     if route.rewrite.is_none() && scripted.is_none() {

@@ -105,7 +105,7 @@ impl Compression {
         let is_excluded = self
             .without_gzip
             .as_ref()
-            .is_some_and(|it| agent().is_some_and(|agent| it.pattern.is_match(agent.as_bytes())));
+            .is_some_and(|it| agent().is_some_and(|agent| it.include(agent.as_bytes())));
         let codings = self.codings.iter().map(|enabled| enabled.coding);
         accepted::best(request.headers(), codings.filter(|coding| !is_excluded || *coding != Coding::Gzip))
     }

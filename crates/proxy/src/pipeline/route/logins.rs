@@ -3,22 +3,18 @@
 
 use std::sync::Arc;
 
-use ahash::HashSet;
-use portcullis_base::work;
+use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::oidc::{CALLBACK_PATH, LOGOUT_PATH};
 
 use super::{matching, misdirected};
 use crate::pipeline::access::listener::{self, DueFilters};
-use crate::pipeline::access::oidc::{callback, logout};
-use crate::pipeline::access::{certificate, closed};
+use crate::pipeline::access::oidc::{callback, logout, sharing};
+use crate::pipeline::access::{certificate, closed, gateway};
 use crate::pipeline::context::{LoginRole, RequestContext};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
-
-/// Work units for each route of a host that is searched for logins.
-const ROUTE_COST: usize = 20;
 
 /// Returns the filters that must precede a response.
 #[inline(never)]
@@ -31,8 +27,8 @@ pub fn intercept(
     if context.connection.tunnel.is_some() {
         return Ok(None);
     }
-    context.login_role = LoginRole::Guards;
-    // The stage runs again after the filters of a listener.
+    // The stage runs again after the guards of a Gateway and the filters of a listener.
+    context.login_role = context.login_role.max(LoginRole::Guards);
     if context.own_cookies.is_none() {
         context.own_cookies =
             request.take_own_cookies().or_else(|| context.accel.as_mut()?.own_cookies.take());
@@ -55,13 +51,14 @@ fn answer(
         Some(listener) => listener.serving(request.host()).collect(),
         None => Vec::from_iter(view.rules),
     };
-    let mut routes = routes_with_login(hosts);
+    let mut routes = sharing::routes_with_login(view.listener.into_iter(), hosts.into_iter());
     Refusal::check_work()?;
     // The login of a guest takes only its own callbacks and sessions from the route of another namespace.
     let holds_path = |login: &Arc<Route>| {
-        view.rules.zip(route).is_none_or(|(host, route)| {
-            !host.is_guest(login) || login.ingress.namespace == route.ingress.namespace
-        })
+        login.kind == Kind::Gateway
+            || view.rules.zip(route).is_none_or(|(host, route)| {
+                !host.is_guest(login) || login.ingress.namespace == route.ingress.namespace
+            })
     };
     let is_meant = |route: &Arc<Route>| {
         route.policy.authentication.oidc().is_some_and(|login| match request.path() {
@@ -74,6 +71,8 @@ fn answer(
     }
     closed::check_blocklists(request)?;
     misdirected::check(&view)?;
+    // These two paths lead to no backend, and one of them is how a client gets its credentials.
+    gateway::screen(&view, context)?;
     if let Some(due) = listener::check(&view, context)? {
         return Ok(Some(due));
     }
@@ -83,24 +82,7 @@ fn answer(
     if request.path() == LOGOUT_PATH {
         return Err(logout::answer(request, &routes, context));
     }
-    // Cookies ignore ports, so the session must have what the rules on all of them name.
-    let name = request.host();
-    let listeners = snapshot.gateways.0.keys().filter_map(|site| snapshot.listener(*site, name));
-    let of_ingresses = name.and_then(|name| snapshot.hosts.find(name));
-    routes.extend(routes_with_login(listeners.flat_map(|it| it.serving(name)).chain(of_ingresses).collect()));
+    routes.extend(sharing::on_all_ports(snapshot, request.host()));
     Refusal::check_work()?;
     Err(callback::answer(request, &query, &routes, context))
-}
-
-/// One route for each login, the oldest first.
-fn routes_with_login(hosts: Vec<&Arc<Host>>) -> Vec<Arc<Route>> {
-    let all = hosts.into_iter().flat_map(|host| host.routes.iter().chain(&host.unmatched));
-    let all = all.flat_map(Route::with_alternatives).take_while(|_| work::spend(ROUTE_COST));
-    let mut seen = HashSet::default();
-    let is_new = |route: &&Arc<Route>| {
-        route.policy.authentication.oidc().is_some_and(|it| seen.insert(Arc::as_ptr(it)))
-    };
-    let mut routes: Vec<_> = all.filter(is_new).cloned().collect();
-    routes.sort_by(|a, b| a.age_order().cmp(&b.age_order()));
-    routes
 }

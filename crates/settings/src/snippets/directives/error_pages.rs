@@ -47,7 +47,13 @@ impl Reader<'_> {
         let mut findings = Findings::default();
         let block = Reader::new(Context::Location, self.context, self.scope, &mut findings).read(directives);
         let headers = HeaderRules { response: Vec::new(), ..block.headers.clone() };
-        let rest = Snippet { statements: Vec::new(), media_type: None, headers, ..block.clone() };
+        let rest = Snippet {
+            statements: Vec::new(),
+            media_type: None,
+            is_internal: false,
+            headers,
+            ..block.clone()
+        };
         let responds = match block.statements.last() {
             Some(Statement::Rewrite(rewrite)) => matches!(rewrite.then, RewriteFlag::Redirect(_)),
             last => matches!(last, Some(Statement::Return(_))),

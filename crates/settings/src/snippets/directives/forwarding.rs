@@ -78,8 +78,7 @@ impl Reader<'_> {
 
     /// Directives for TLS, which have the effect of an annotation.
     pub(super) fn tls(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
-        // A route has one backend protocol, so both families configure the same connection.
-        let name = &*name.replacen("grpc_ssl_", "proxy_ssl_", 1);
+        let (is_for_grpc, name) = (name.starts_with("grpc_"), &*name.replacen("grpc_ssl_", "proxy_ssl_", 1));
         let is_number = |text: &str| text.parse::<u8>().is_ok_and(|number| number > 0);
         let annotation = match (name, arguments) {
             // The default behavior.
@@ -111,6 +110,8 @@ impl Reader<'_> {
             }
             _ => false,
         };
-        applies.then(|| self.snippet.annotations.push((annotation, arguments.join(" "))))
+        let list =
+            if is_for_grpc { &mut self.snippet.grpc_annotations } else { &mut self.snippet.annotations };
+        applies.then(|| list.push((annotation, arguments.join(" "))))
     }
 }

@@ -32,6 +32,7 @@ fn only_differences_are_sent_after_an_expired_version() {
                 | Event::Staple(_)
                 | Event::StapleGone(_)
                 | Event::Revocation(..)
+                | Event::ClusterIssuer(_)
                 | Event::Listening(..) => ("other", String::new()),
             })
             .collect();

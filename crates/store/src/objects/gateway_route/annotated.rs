@@ -1,4 +1,4 @@
-//! Annotations of routes. They are those of Ingresses, under the prefix of Portcullis only.
+//! Annotations of routes and Gateways. They are those of Ingresses, under the prefix of Portcullis only.
 
 use std::sync::Arc;
 
@@ -12,6 +12,14 @@ use crate::routes::{Class, Owner, Role, RouteSet};
 
 /// Returns `None` for a route without such annotations.
 pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> {
+    if metadata.annotations.is_empty() && metadata.labels.is_empty() {
+        return None;
+    }
+    let set = read_all(owner, metadata);
+    (!set.own_annotations.is_empty() || !set.diagnostics.is_empty()).then(|| set.into())
+}
+
+pub(in crate::objects) fn read_all(owner: &Owner, metadata: &Metadata) -> RouteSet {
     let object = ObjectRef::new(owner.kind, &owner.name);
     let mut ignored: Vec<_> = annotations::misplaced::among_labels(&object, &metadata.labels).collect();
     let mut supported = metadata.annotations.clone();
@@ -33,9 +41,6 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
         false
     });
     let mut read = annotations::read(&object, &supported, &AnnotationOptions::with_prefix(OWN_PREFIX), &[]);
-    if read.own.is_empty() && read.diagnostics.is_empty() && ignored.is_empty() {
-        return None;
-    }
     // Enables `proxy-protocol`.
     read.stated.is_passed_through = matches!(owner.kind, Kind::TlsRoute | Kind::TcpRoute);
     let (_, mut effects, host_effects) = read.stated.finish(&[]);
@@ -43,7 +48,7 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
     if effects.https.redirect == Some(true) {
         effects.https.force_redirect = Some(true);
     }
-    Some(Arc::new(RouteSet {
+    RouteSet {
         owner: owner.clone(),
         class: Class::None,
         role: Role::Main,
@@ -58,5 +63,5 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
         diagnostics: read.diagnostics.into_iter().chain(ignored).collect(),
         own_annotations: read.own.into(),
         patterns: Default::default(),
-    }))
+    }
 }

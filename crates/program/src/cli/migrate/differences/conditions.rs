@@ -237,9 +237,21 @@ pub fn cipher_groups(case: &Case<'_>) -> Option<String> {
     case.when(lists.any(|list| !portcullis_settings::openssl::lacking_in_groups(list).is_empty()))
 }
 
+pub fn settings_snippet_first(case: &Case<'_>) -> Option<String> {
+    let (own, later) = (case.set.effects.snippet.as_ref()?, case.settings.location_snippet.snippet()?);
+    let shared = case.settings.snippet_variables();
+    case.when(!later.statements.is_empty() && own.variables.iter().any(|name| shared.contains(name)))
+}
+
+pub fn rate_rules_add_up(case: &Case<'_>) -> Option<String> {
+    let of_settings = case.settings.server_snippet.snippet()?;
+    case.when(!of_settings.rates.rules.is_empty() && case.mentions(&["limit_req ", "limit_req_dry_run on"]))
+}
+
 pub fn verified_without_secret(case: &Case<'_>) -> Option<String> {
     let tls = case.set.effects.backend.tls.as_ref()?;
-    case.when(has_backend_tls(case.set) && tls.verify && tls.secret.is_none())
+    let is_annotated = case.annotation("proxy-ssl-verify").is_some();
+    case.when(has_backend_tls(case.set) && tls.verify && tls.secret.is_none() && is_annotated)
 }
 
 pub fn backend_tls_of_own_paths(case: &Case<'_>) -> Option<String> {

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use ahash::AHashMap;
-use http::HeaderValue;
+use http::{HeaderName, HeaderValue};
 use portcullis_snapshot::oidc::OidcClient;
 use portcullis_snapshot::oidc::seal::Seal;
 
@@ -38,6 +38,11 @@ impl OpenSession {
         &self.session.user[0]
     }
 
+    /// The fields about the user.
+    pub fn fields(&self) -> Vec<(HeaderName, HeaderValue)> {
+        self.session.fields()
+    }
+
     /// The fields of a connection, and those about the user. Further requests of that connection reuse the result.
     pub fn added_to(&self, about_client: &Rc<ClientFields>) -> Rc<ClientFields> {
         let last = self.fields.take().filter(|[given, _]| Rc::ptr_eq(given, about_client));
@@ -51,13 +56,22 @@ impl OpenSession {
 impl SessionCache {
     /// The session of `client` in a `Cookie` field. It may have expired.
     pub fn open(&self, cookies: &HeaderValue, client: &OidcClient, host: &str) -> Option<Rc<OpenSession>> {
-        let (sealed, mut entries) = (session::sealed(cookies, client)?, self.entries.borrow_mut());
-        if let Some(known) =
-            entries.get(&*sealed).filter(|it| it.seal == client.sessions && *it.host == *host)
+        self.open_sealed(&session::sealed(cookies, client)?, client, host)
+    }
+
+    #[inline]
+    pub(super) fn open_sealed(
+        &self,
+        sealed: &[u8],
+        client: &OidcClient,
+        host: &str,
+    ) -> Option<Rc<OpenSession>> {
+        let mut entries = self.entries.borrow_mut();
+        if let Some(known) = entries.get(sealed).filter(|it| it.seal == client.sessions && *it.host == *host)
         {
             return Some(known.clone());
         }
-        let session = Session::open(&sealed, client, host)?;
+        let session = Session::open(sealed, client, host)?;
         let values = session.claims.values().map(|values| 1 + values.len()).sum::<usize>();
         let size = OVERHEAD + 4 * sealed.len() + 64 * values;
         if self.size.get() + size > CAPACITY {
@@ -79,7 +93,7 @@ mod tests {
 
     fn cookie(client: &OidcClient, size: usize) -> HeaderValue {
         let session = Session { user: [size, 0, 0, 0].map(|it| "a".repeat(it)), ..Session::default() };
-        returned(&session.cookies(client, HOST, 1).unwrap())
+        returned(&session::cookies(&session.seal(client, HOST).unwrap(), client, 1))
     }
 
     #[test]

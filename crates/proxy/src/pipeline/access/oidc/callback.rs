@@ -4,16 +4,19 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use http::header::REFERRER_POLICY;
 use http::{HeaderValue, StatusCode};
 use portcullis_base::clock;
 use portcullis_snapshot::hosts::Route;
 use portcullis_snapshot::oidc::{CALLBACK_PATH, OidcClient, OidcLogin};
 use portcullis_telemetry::reasons::Reason;
+use portcullis_tokens::vendors;
 
 use super::exchange::{Exchange, error_code, invalid, unavailable};
 use super::flow::Flow;
-use super::{form, user};
+use super::session::{self, Session, Tokens};
+use super::{form, logout, sharing, user};
 use crate::exchange::own_cookies::SetCookies;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
@@ -34,6 +37,8 @@ struct Callback {
     origin: String,
     code: String,
     issuer: Option<String>,
+    /// The browser has logged in since the flow started, and its back button repeats the callback.
+    is_repeated: bool,
 }
 
 /// Whether the query of a callback names `client`.
@@ -51,7 +56,12 @@ pub fn answer(
 ) -> Box<Refusal> {
     match Callback::new(request, query, routes, context) {
         Ok((callback, login)) => Refusal::deferred(Reason::LoginCompleted, async move {
-            without_referrer(*callback.finish(&login.client).await.unwrap_or_else(|refusal| refusal))
+            without_referrer(*match callback.finish(&login.client).await {
+                Err(refusal) if refusal.reason == Reason::LoginInvalid && callback.is_repeated => {
+                    to_page(&callback.flow, &callback.origin, SetCookies::default(), Reason::LoginCompleted)
+                }
+                Ok(response) | Err(response) => response,
+            })
         }),
         Err(refusal) => without_referrer(*refusal),
     }
@@ -67,10 +77,9 @@ impl Callback {
         let (host, origin) = (request.host().unwrap_or_default(), request.callback_origin());
         let state = form::parameter(query, "state").unwrap_or_default();
         let id = state.split('.').next().unwrap_or_default();
-        let sharing = routes.iter().filter_map(|route| Some((route, route.policy.authentication.oidc()?)));
-        let mut sharing = sharing.filter(|(_, login)| *login.client.id == *id).peekable();
+        let mut all = routes.iter().filter_map(|route| Some((route, route.policy.authentication.oidc()?)));
         let unknown = || invalid("this host has not started the login");
-        let (route, login) = *sharing.peek().ok_or_else(unknown)?;
+        let (route, login) = all.find(|(_, login)| *login.client.id == *id).ok_or_else(unknown)?;
         let flow = Flow::of_state(&state, &login.client, host).ok_or_else(unknown)?;
         context.record.route = Some(route.clone());
         if flow.has_expired(clock::seconds()) {
@@ -80,7 +89,18 @@ impl Callback {
         if !flow.is_of_browser(context.own_cookies.as_ref()) {
             return Err(invalid("the login started in another browser, or this one refuses cookies"));
         }
-        if let Some(error) = form::parameter(query, "error") {
+        let (code, error) = (form::parameter(query, "code"), form::parameter(query, "error"));
+        let sessions = &context.connection.pipeline.sessions;
+        let open =
+            context.own_cookies.as_ref().and_then(|cookies| sessions.open(cookies, &login.client, host));
+        let newer = open.as_ref().map(|it| &it.session).filter(|it| it.started >= flow.started);
+        // A provider that sees a code twice revokes its tokens.
+        let is_redeemed =
+            |it: &Session| it.tokens.as_ref().is_some_and(|it| Some(it.code) == code.as_deref().map(mark));
+        if newer.is_some_and(|it| is_redeemed(it) || error.as_ref().is_some_and(|it| it != "access_denied")) {
+            return Err(to_page(&flow, &origin, SetCookies::default(), Reason::LoginCompleted));
+        }
+        if let Some(error) = error {
             return Err(match error_code(&error) {
                 "access_denied" => Refusal::new(Reason::LoginDenied, "access denied by the login provider"),
                 error => {
@@ -88,11 +108,11 @@ impl Callback {
                 }
             });
         }
-        let code = form::parameter(query, "code").filter(|code| !code.is_empty());
         let callback = Self {
             pipeline: context.connection.pipeline.clone(),
-            logins: sharing.map(|(_, login)| login.clone()).collect(),
-            code: code.ok_or_else(|| invalid("the callback has no code"))?,
+            logins: sharing::logins_of(&login.client, routes),
+            is_repeated: newer.is_some(),
+            code: code.filter(|code| !code.is_empty()).ok_or_else(|| invalid("the callback has no code"))?,
             issuer: form::parameter(query, "iss"),
             host: host.into(),
             flow,
@@ -113,20 +133,44 @@ impl Callback {
         let metadata = providers::metadata(pipeline, &client.provider).await.ok_or_else(unavailable)?;
         // RFC 9207: the code of one provider must not go to another.
         let is_optional = !metadata.authorization_response_iss_parameter_supported;
-        if !self.issuer.as_ref().map_or(is_optional, |issuer| *issuer == metadata.issuer) {
+        let is_named =
+            |iss: &String| iss.split('/').any(|part| vendors::names(&metadata.issuer, iss, Some(part)));
+        if !self.issuer.as_ref().map_or(is_optional, is_named) {
             return Err(invalid("the callback is not from the provider of the login"));
         }
         let exchange = Exchange { pipeline, client, metadata: &metadata };
-        let claims = exchange.claims(&self.code, &format!("{origin}{CALLBACK_PATH}"), flow, logins).await?;
+        let response = exchange.redeem(&self.code, &format!("{origin}{CALLBACK_PATH}"), flow).await?;
+        let (claims, needs_user_info) = exchange.claims(&response, Some(&flow.nonce()), logins).await?;
         let session = user::session(&claims, client, logins, clock::seconds());
         Refusal::check_work()?;
         let session = session.ok_or_else(|| exchange.failed("the ID token has no usable subject"))?;
-        let lifetime = logins.iter().map(|login| login.lifetime.as_secs()).max().unwrap_or_default();
-        let cookies = session.cookies(client, &self.host, lifetime).ok_or_else(|| {
+        let tokens =
+            exchange.kept(&response, Tokens { code: mark(&self.code), needs_user_info, ..Tokens::default() });
+        if let Some(Tokens { access, refresh, .. }) = &tokens {
+            if client.options.token_field.is_some() && access.is_none() {
+                return Err(exchange.failed("the provider sent no access token"));
+            }
+            if client.options.renewal.is_some() && refresh.is_none() {
+                let issuer = &*client.provider.issuer;
+                tracing::warn!(
+                    issuer,
+                    "the provider sent no refresh token, so the session ends after oidc-renew-interval: allow the client that grant"
+                );
+            }
+        }
+        let sealed = Session { tokens, ..session }.seal(client, &self.host).ok_or_else(|| {
             Refusal::new(Reason::SessionTooLarge, "your account has more groups than a session can hold")
         })?;
+        let mut cookies = session::cookies(&sealed, client, sharing::lifetime(logins));
+        if let Some(token) = response.id_token.filter(|_| metadata.end_session_endpoint.is_some()) {
+            logout::keep_hint(token, client, &self.host, &mut cookies);
+        }
         Ok(to_page(flow, origin, cookies, Reason::LoginCompleted))
     }
+}
+
+fn mark(code: &str) -> u32 {
+    digest(&SHA256, code.as_bytes()).as_ref().first_chunk().map_or(0, |start| u32::from_be_bytes(*start))
 }
 
 fn to_page(flow: &Flow, origin: &str, cookies: SetCookies, reason: Reason) -> Box<Refusal> {

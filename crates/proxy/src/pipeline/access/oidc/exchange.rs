@@ -1,4 +1,5 @@
-//! The requests of the gateway to the provider that turn an authorization code into the claims of a user.
+//! The requests of the gateway to the provider that turn an authorization code or a refresh token into the
+//! claims of a user.
 
 use std::fmt::Display;
 use std::rc::Rc;
@@ -7,29 +8,47 @@ use std::sync::Arc;
 use bytes::Bytes;
 use data_encoding::BASE64;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use http::{Request, StatusCode};
+use http::{Request, Response, StatusCode};
+use portcullis_base::clock;
 use portcullis_snapshot::oidc::{OidcClient, OidcLogin};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
 use portcullis_tokens::discovery::Metadata;
 use portcullis_tokens::token::Audiences;
-use portcullis_tokens::token::Expected;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::flow::Flow;
+use super::session::Tokens;
 use super::{form, user};
-use crate::pipeline::providers::{self, VerifyError};
+use crate::pipeline::providers::{self, FetchError, VerifyError};
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::shared::Pipeline;
 
 const JSON: &str = "application/json";
+/// In seconds. With a shorter one, a session would end before the browser has returned to its page.
+const MIN_ACCESS_LIFETIME: u64 = 2;
 
 /// RFC 6749, sections 5.1 and 5.2.
 #[derive(Default, Deserialize)]
-struct TokenResponse {
-    id_token: Option<String>,
+pub struct TokenResponse {
+    pub id_token: Option<String>,
     access_token: Option<String>,
+    refresh_token: Option<String>,
+    /// Some providers send the number as text.
+    expires_in: Option<Value>,
     error: Option<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum TokenFailure {
+    #[error("cannot reach the token endpoint: {0}")]
+    Unreachable(#[from] FetchError),
+    /// With an error code.
+    #[error("the token endpoint responded with {0}")]
+    Refused(String),
+    #[error("the token endpoint responded with {0}")]
+    Status(StatusCode),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -47,23 +66,82 @@ pub struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
-    /// `logins` determine which claims are needed.
-    pub async fn claims(
+    pub async fn redeem(
         &self,
         code: &str,
         redirect_uri: &str,
         flow: &Flow,
+    ) -> Result<TokenResponse, Box<Refusal>> {
+        let parameters = [
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", redirect_uri),
+            ("code_verifier", &flow.verifier()),
+        ];
+        self.request_tokens(&parameters).await.map_err(|failure| match failure {
+            TokenFailure::Unreachable(error) => {
+                tracing::warn!(issuer = &*self.client.provider.issuer, %error, "cannot reach the token endpoint");
+                unavailable()
+            }
+            // Any client can cause this, so it is no warning.
+            TokenFailure::Refused(error) if error == "invalid_grant" => {
+                invalid("the code has expired or was already used")
+            }
+            TokenFailure::Refused(_) | TokenFailure::Status(_) => self.failed(failure),
+        })
+    }
+
+    pub async fn refresh(&self, token: &str) -> Result<TokenResponse, TokenFailure> {
+        self.request_tokens(&[("grant_type", "refresh_token"), ("refresh_token", token)]).await
+    }
+
+    /// RFC 7009. The logout succeeds without it.
+    pub async fn revoke(&self, token: &str) {
+        let Some(endpoint) = &self.metadata.revocation_endpoint else { return };
+        let response = self.post(endpoint, &[("token", token), ("token_type_hint", "refresh_token")]).await;
+        let outcome = response.map(|it| it.status());
+        if !outcome.as_ref().is_ok_and(StatusCode::is_success) {
+            tracing::debug!(
+                issuer = &*self.client.provider.issuer,
+                ?outcome,
+                "cannot revoke a refresh token"
+            );
+        }
+    }
+
+    /// What a session keeps of `response`, in place of `before`. `None` if the client needs no tokens.
+    pub fn kept(&self, response: &TokenResponse, before: Tokens) -> Option<Tokens> {
+        let options = &self.client.options;
+        let access = response.access_token.clone().filter(|_| options.token_field.is_some());
+        let seconds =
+            response.expires_in.as_ref().and_then(|it| it.as_u64().or_else(|| it.as_str()?.parse().ok()));
+        (options.renewal.is_some() || options.token_field.is_some()).then(|| Tokens {
+            issued: clock::seconds(),
+            owner: self.pipeline.providers.renewals.replica,
+            code: before.code,
+            needs_user_info: before.needs_user_info,
+            access_lifetime: seconds.filter(|seconds| access.is_some() && *seconds >= MIN_ACCESS_LIFETIME),
+            access,
+            refresh: response.refresh_token.clone().or(before.refresh).filter(|_| options.renewal.is_some()),
+        })
+    }
+
+    /// `logins` determine which claims are needed. A renewal has no `nonce`. Also returns whether the ID token lacks
+    /// some of them.
+    pub async fn claims(
+        &self,
+        tokens: &TokenResponse,
+        nonce: Option<&str>,
         logins: &[Arc<OidcLogin>],
-    ) -> Result<Claims, Box<Refusal>> {
-        let tokens = self.redeem(code, redirect_uri, flow).await?;
-        let token = tokens.id_token.ok_or_else(|| self.failed("the provider sent no ID token"))?;
-        let claims = self.verify(&token, flow).await?;
-        let source = self.metadata.userinfo_endpoint.as_ref().zip(tokens.access_token);
+    ) -> Result<(Claims, bool), Box<Refusal>> {
+        let token = tokens.id_token.as_ref().ok_or_else(|| self.failed("the provider sent no ID token"))?;
+        let claims = self.verify(token, nonce).await?;
+        let source = self.metadata.userinfo_endpoint.as_ref().zip(tokens.access_token.as_ref());
         let is_required = user::lacks_required(&claims, self.client, logins);
         let Some((endpoint, token)) = source.filter(|_| is_required || user::lacks_address(&claims)) else {
-            return Ok(claims);
+            return Ok((claims, is_required));
         };
-        self.complete(&claims, endpoint, &token).await.or_else(|error| {
+        let completed = self.complete(&claims, endpoint, token).await.or_else(|error| {
             tracing::warn!(issuer = &*self.client.provider.issuer, %error, "cannot read the UserInfo of a login");
             match error {
                 // The session would deny the user for longer than the outage lasts.
@@ -71,67 +149,85 @@ impl Exchange<'_> {
                 // Rules only allow, so a missing claim admits no other user.
                 _ => Ok(claims),
             }
-        })
+        });
+        Ok((completed?, is_required))
     }
 
-    async fn redeem(
+    /// What the provider says about the user `subject`, for a renewal without an ID token.
+    pub async fn user_info(&self, tokens: &TokenResponse, subject: &str) -> Option<Claims> {
+        let known = serde_json::Map::from_iter([("sub".into(), subject.into())]).into();
+        self.complete(&known, self.metadata.userinfo_endpoint.as_ref()?, tokens.access_token.as_ref()?)
+            .await
+            .ok()
+    }
+
+    async fn request_tokens(&self, parameters: &[(&str, &str)]) -> Result<TokenResponse, TokenFailure> {
+        let response =
+            self.post(self.metadata.token_endpoint.as_deref().unwrap_or_default(), parameters).await?;
+        let tokens: Option<TokenResponse> = serde_json::from_slice(response.body()).ok();
+        match (response.status(), tokens) {
+            (_, Some(TokenResponse { error: Some(error), .. })) if !is_outage(response.status()) => {
+                Err(TokenFailure::Refused(error_code(&error).into()))
+            }
+            (StatusCode::OK, Some(tokens)) => Ok(tokens),
+            (status, _) => Err(TokenFailure::Status(status)),
+        }
+    }
+
+    /// The document lists the ways to authenticate that the provider knows, and not the one registered for this client.
+    async fn post(&self, endpoint: &str, parameters: &[(&str, &str)]) -> Result<Response<Bytes>, FetchError> {
+        let methods = &self.metadata.token_endpoint_auth_methods_supported;
+        let [has_basic, has_post] =
+            ["client_secret_basic", "client_secret_post"].map(|method| methods.iter().any(|it| it == method));
+        let is_in_body = has_post && !has_basic;
+        let response = self.post_as(endpoint, parameters, is_in_body).await?;
+        let error = serde_json::from_slice(response.body()).ok().and_then(|it: TokenResponse| it.error);
+        let rejects_client = match error.as_deref() {
+            Some("invalid_client" | "unauthorized_client") => true,
+            Some("invalid_grant") => false,
+            _ => response.status() == StatusCode::UNAUTHORIZED,
+        };
+        if rejects_client { self.post_as(endpoint, parameters, !is_in_body).await } else { Ok(response) }
+    }
+
+    /// RFC 6749, section 2.3.1.
+    async fn post_as(
         &self,
-        code: &str,
-        redirect_uri: &str,
-        flow: &Flow,
-    ) -> Result<TokenResponse, Box<Refusal>> {
-        let (credentials, verifier) = (&self.client.credentials, flow.verifier());
+        endpoint: &str,
+        parameters: &[(&str, &str)],
+        is_in_body: bool,
+    ) -> Result<Response<Bytes>, FetchError> {
+        let (credentials, mut parameters) = (&self.client.credentials, parameters.to_vec());
         let (id, secret) = (&*credentials.client_id, credentials.client_secret.as_str());
-        let mut parameters = vec![
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", redirect_uri),
-            ("code_verifier", &verifier),
-        ];
-        let mut request = Request::post(self.metadata.token_endpoint.as_deref().unwrap_or_default())
+        let mut request = Request::post(endpoint)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .header(ACCEPT, JSON);
-        let supports =
-            |method| self.metadata.token_endpoint_auth_methods_supported.iter().any(|it| it == method);
-        if supports("client_secret_post") && !supports("client_secret_basic") {
+        if is_in_body {
             parameters.extend([("client_id", id), ("client_secret", secret)]);
         } else {
-            // RFC 6749, section 2.3.1.
             let pair = format!("{}:{}", form::escaped(id), form::escaped(secret));
             request = request.header(AUTHORIZATION, format!("Basic {}", BASE64.encode(pair.as_bytes())));
         }
-        let request = request.body(Bytes::from(form::encode(&parameters)));
-        let request = request.map_err(|_| self.failed("the provider has no valid token endpoint"))?;
-        let response = providers::send(&self.pipeline.upstream, &self.client.provider, request).await.map_err(|error| {
-            tracing::warn!(issuer = &*self.client.provider.issuer, %error, "cannot reach the token endpoint");
-            unavailable()
-        })?;
-        let tokens: TokenResponse = serde_json::from_slice(response.body()).unwrap_or_default();
-        match (response.status(), tokens.error.as_deref().map(error_code)) {
-            (StatusCode::OK, None) => Ok(tokens),
-            // Any client can cause this, so it is no warning.
-            (_, Some("invalid_grant")) => Err(invalid("the code has expired or was already used")),
-            (_, Some(error)) => Err(self.failed(format_args!("the token endpoint responded with {error}"))),
-            (status, None) => Err(self.failed(format_args!("the token endpoint responded with {status}"))),
-        }
+        let request = request.body(Bytes::from(form::encode(&parameters))).or(Err(FetchError::Url))?;
+        providers::send(&self.pipeline.upstream, &self.client.provider, request).await
     }
 
     /// OpenID Connect Core, section 3.1.3.7.
-    async fn verify(&self, token: &str, flow: &Flow) -> Result<Claims, Box<Refusal>> {
+    async fn verify(&self, token: &str, nonce: Option<&str>) -> Result<Claims, Box<Refusal>> {
         let id = &self.client.credentials.client_id;
         let audiences = Audiences::OneOf([id.clone()].into());
-        let expected = Expected::strict(&self.client.provider.issuer, &audiences);
-        let claims = match providers::verify(self.pipeline, &self.client.provider, token, expected).await {
-            Ok(verified) => verified.claims,
-            Err(VerifyError::Unavailable) => return Err(unavailable()),
-            Err(VerifyError::Invalid(error)) => {
-                return Err(self.failed(format_args!("invalid ID token: {error}")));
-            }
-        };
+        let claims =
+            match providers::verify_for(self.pipeline, &self.client.provider, token, &audiences).await {
+                Ok(verified) => verified.claims,
+                Err(VerifyError::Unavailable) => return Err(unavailable()),
+                Err(VerifyError::Invalid(error)) => {
+                    return Err(self.failed(format_args!("invalid ID token: {error}")));
+                }
+            };
         if claims.as_map().get("azp").is_some_and(|party| *party != **id) {
             return Err(self.failed("the ID token was issued to another client"));
         }
-        if claims.text("nonce") != Some(&flow.nonce()) {
+        if nonce.is_some() && claims.text("nonce") != nonce {
             return Err(self.failed("the ID token belongs to another login"));
         }
         Ok(claims)
@@ -148,8 +244,7 @@ impl Exchange<'_> {
         let response = response.map_err(|error| Outage(error.to_string()))?;
         let status = response.status();
         if status != StatusCode::OK {
-            let is_outage = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-            return Err((if is_outage { Outage } else { Unusable })(format!("HTTP status {status}")));
+            return Err((if is_outage(status) { Outage } else { Unusable })(format!("HTTP status {status}")));
         }
         let info = Claims::from_json(response.body());
         let info = info.ok_or_else(|| Unusable("the response is no JSON object".into()))?;
@@ -162,6 +257,10 @@ impl Exchange<'_> {
         tracing::warn!(issuer, client_id, %error, "login failed");
         Refusal::new(Reason::LoginFailed, format!("the login failed: {error}"))
     }
+}
+
+fn is_outage(status: StatusCode) -> bool {
+    status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
 }
 
 pub fn unavailable() -> Box<Refusal> {

@@ -21,7 +21,7 @@ const MAX_TARGET: usize = 1024;
 const COOKIE: &str = "flow-";
 
 pub struct Flow {
-    started: u64,
+    pub started: u64,
     /// The random part of PKCE and `nonce`.
     secret: [u8; 32],
     /// The hash of the cookie. Another namespace on the host can open its own flows, and must not learn the value.

@@ -4,15 +4,40 @@
 use std::sync::Arc;
 
 use http::{HeaderValue, StatusCode};
+use portcullis_base::fields::AsValue;
 use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::oidc::OidcClient;
+use portcullis_snapshot::oidc::{LOGOUT_PATH, OidcClient, OidcLogin};
 use portcullis_telemetry::reasons::Reason;
 
-use super::{form, session};
+use super::exchange::Exchange;
+use super::session::PART_SIZE;
+use super::{form, renewal, session};
+use crate::exchange::own_cookies::{self, PATH_PREFIX, SetCookies};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::{providers, responses};
+
+/// In seconds. The session at the provider can outlast that of the gateway, and renewals extend that one.
+const HINT_LIFETIME: u64 = 365 * 86_400;
+
+/// Keeps the ID token in a cookie that no other request carries. One that is too large is left out.
+pub fn keep_hint(token: String, client: &OidcClient, host: &str, cookies: &mut SetCookies) {
+    match client.hints.close(host, token.into()).filter(|sealed| sealed.len() <= PART_SIZE) {
+        Some(sealed) => cookies.add_for(LOGOUT_PATH, &hint_name(client), &sealed, HINT_LIFETIME),
+        None => cookies.add_for(LOGOUT_PATH, &hint_name(client), "", 0),
+    }
+}
+
+fn hint_name(client: &OidcClient) -> String {
+    format!("hint-{}", client.id)
+}
+
+fn hint(cookies: &HeaderValue, client: &OidcClient, host: &str) -> Option<String> {
+    let (name, mut all) = (hint_name(client), own_cookies::with_prefix(cookies.as_value(), PATH_PREFIX));
+    let (_, sealed) = all.find(|(other, _)| *other == name.as_bytes())?;
+    String::from_utf8(client.hints.open(host, sealed)?).ok()
+}
 
 /// Whether `cookies` have a session of `client`.
 pub fn is_for(cookies: Option<&HeaderValue>, client: &OidcClient) -> bool {
@@ -26,27 +51,50 @@ pub fn answer(
     routes: &[Arc<Route>],
     context: &RequestContext<'_>,
 ) -> Box<Refusal> {
-    let cookies = context.own_cookies.as_ref();
-    let deletion = session::deletion(cookies);
-    let respond = move |page: Option<HeaderValue>| {
-        let response = match page {
-            Some(page) => responses::redirect(StatusCode::SEE_OTHER, page),
-            None => responses::plain(StatusCode::OK, "you are logged out"),
-        };
-        Refusal::ready(responses::with_cookies(response, deletion), Reason::Logout)
-    };
+    let (cookies, host) = (context.own_cookies.as_ref(), request.host().unwrap_or_default());
+    let mut deletion = session::deletion(cookies);
     let mut logins = routes.iter().filter_map(|route| route.policy.authentication.oidc());
     let in_use = logins.clone().find(|login| is_for(cookies, &login.client));
     // The session at the provider can outlast the cookie.
-    let Some(login) = in_use.or_else(|| logins.next()).cloned() else { return respond(None) };
+    let Some(login) = in_use.or_else(|| logins.next()).cloned() else { return respond(None, deletion) };
     let pipeline = request.visitor().connection.pipeline.clone();
+    let hint = cookies.and_then(|cookies| hint(cookies, &login.client, host));
+    if hint.is_some() {
+        deletion.add_for(LOGOUT_PATH, &hint_name(&login.client), "", 0);
+    }
+    let open = cookies.and_then(|cookies| pipeline.sessions.open(cookies, &login.client, host));
+    open.iter().for_each(|it| renewal::end(&pipeline, &login, host, &it.session));
+    let refresh = open.and_then(|it| it.session.tokens.as_ref()?.refresh.clone());
     Refusal::deferred(Reason::Logout, async move {
-        let (client, metadata) =
-            (&login.client, providers::metadata(&pipeline, &login.client.provider).await);
-        let endpoint = metadata.as_ref().and_then(|metadata| metadata.end_session_endpoint.as_ref());
-        respond(
-            endpoint
-                .and_then(|endpoint| form::url(endpoint, &[("client_id", &client.credentials.client_id)])),
-        )
+        let metadata = providers::metadata(&pipeline, &login.client.provider).await;
+        if let Some((token, metadata)) = refresh.as_ref().zip(metadata.as_ref()) {
+            Exchange { pipeline: &pipeline, client: &login.client, metadata }.revoke(token).await;
+        }
+        let endpoint = metadata.as_ref().and_then(|metadata| metadata.end_session_endpoint.as_deref());
+        respond(next_page(&login, endpoint, hint.as_deref()), deletion)
     })
+}
+
+fn next_page(login: &OidcLogin, endpoint: Option<&str>, hint: Option<&str>) -> Option<HeaderValue> {
+    let last = login.after_logout.as_deref();
+    let Some(endpoint) = endpoint else { return HeaderValue::from_str(last?).ok() };
+    let parameters = [
+        ("client_id", Some(&*login.client.credentials.client_id)),
+        ("id_token_hint", hint),
+        ("post_logout_redirect_uri", last),
+        // Cognito knows only this name.
+        ("logout_uri", last),
+    ];
+    form::url(
+        endpoint,
+        &Vec::from_iter(parameters.into_iter().filter_map(|(name, value)| Some((name, value?)))),
+    )
+}
+
+fn respond(page: Option<HeaderValue>, deletion: SetCookies) -> Box<Refusal> {
+    let response = match page {
+        Some(page) => responses::redirect(StatusCode::SEE_OTHER, page),
+        None => responses::plain(StatusCode::OK, "you are logged out"),
+    };
+    Refusal::ready(responses::with_cookies(response, deletion), Reason::Logout)
 }

@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::AsValue;
-use portcullis_snapshot::oidc::{Condition, OidcClient, OidcLogin, USER_FIELDS};
+use portcullis_snapshot::oidc::{Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin, USER_FIELDS};
 use serde::{Deserialize, Serialize};
 
 use crate::exchange::own_cookies::{self, SetCookies};
@@ -13,7 +14,7 @@ use crate::exchange::own_cookies::{self, SetCookies};
 /// Followed by the ID of the client and, after the first part, by `-2` and so on.
 const COOKIE: &str = "session-";
 /// Browsers drop a cookie whose name and value exceed 4,096 bytes.
-const PART_SIZE: usize = 4000;
+pub const PART_SIZE: usize = 4000;
 /// A session of this size still leaves room for others in a request of 16 KiB, where load balancers have their limit.
 const MAX_PARTS: usize = 3;
 /// Seconds after a login in which a denial is final.
@@ -23,7 +24,7 @@ const DENIAL_LIFETIME: u64 = 60;
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Session {
-    /// The time of the login, in seconds since the Unix epoch.
+    /// When the provider stated the claims, in seconds since the Unix epoch.
     #[serde(rename = "t")]
     pub started: u64,
     /// The values for the first [`USER_FIELDS`]. Empty if unknown.
@@ -32,6 +33,44 @@ pub struct Session {
     /// The claims that met a condition on the host, with the values that one names.
     #[serde(rename = "c")]
     pub claims: BTreeMap<String, BTreeSet<String>>,
+    /// The claims that conditions name and the provider did not send, each with whether it had too many values.
+    #[serde(rename = "m", skip_serializing_if = "BTreeMap::is_empty")]
+    pub missing: BTreeMap<String, bool>,
+    #[serde(rename = "k", skip_serializing_if = "Option::is_none")]
+    pub tokens: Option<Tokens>,
+}
+
+/// What a session keeps for `oidc-renew-interval` and `oidc-access-token-header`.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tokens {
+    /// When the provider issued them.
+    #[serde(rename = "t")]
+    pub issued: u64,
+    /// The replica that got them.
+    #[serde(rename = "o")]
+    pub owner: u32,
+    /// A digest of the code that started the session.
+    #[serde(rename = "c")]
+    pub code: u32,
+    /// The ID token of the login lacked claims that rules name.
+    #[serde(rename = "i", skip_serializing_if = "std::ops::Not::not")]
+    pub needs_user_info: bool,
+    #[serde(rename = "a", skip_serializing_if = "Option::is_none")]
+    pub access: Option<String>,
+    /// The lifetime of `access` in seconds, if the provider has stated it.
+    #[serde(rename = "e", skip_serializing_if = "Option::is_none")]
+    pub access_lifetime: Option<u64>,
+    #[serde(rename = "r", skip_serializing_if = "Option::is_none")]
+    pub refresh: Option<String>,
+}
+
+impl Tokens {
+    /// The seconds for which they admit requests.
+    pub fn validity(&self, client: &OidcClient) -> u64 {
+        let interval = client.options.renewal.map(|it| it.as_secs());
+        interval.into_iter().chain(self.access_lifetime).min().unwrap_or(u64::MAX)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,9 +86,30 @@ impl Session {
     pub fn verdict(&self, login: &OidcLogin, now: u64) -> Verdict {
         match now.saturating_sub(self.started) {
             age if age >= login.lifetime.as_secs() => Verdict::Expired,
+            _ if self.tokens.as_ref().is_some_and(|it| {
+                it.refresh.is_none() && now.saturating_sub(it.issued) >= it.validity(&login.client)
+            }) =>
+            {
+                Verdict::Expired
+            }
             _ if login.conditions.iter().all(|condition| self.meets(condition)) => Verdict::Allowed,
             ..DENIAL_LIFETIME => Verdict::Denied,
             _ => Verdict::Outdated,
+        }
+    }
+
+    /// Names the first claim that does not meet its condition, but not the values that would.
+    #[cold]
+    pub fn shortfall(&self, login: &OidcLogin) -> String {
+        let name = login.conditions.iter().find(|it| !self.meets(it)).map_or("", |it| &it.name);
+        match (name, self.missing.get(name)) {
+            (EMAIL | EMAIL_DOMAIN, _) if self.user[1].is_empty() => {
+                "the provider has not verified its e-mail address (claims email and email_verified)".into()
+            }
+            (_, Some(true)) => format!("it has so many {name} that the provider left out this claim"),
+            (_, Some(false)) => format!("the provider sent no claim {name}"),
+            (EMAIL_DOMAIN, None) => "the domain of its claim email does not give access".into(),
+            (_, None) => format!("its claim {name} does not give access"),
         }
     }
 
@@ -69,26 +129,36 @@ impl Session {
         known.filter_map(|(name, value)| Some((name.clone(), HeaderValue::try_from(value).ok()?))).collect()
     }
 
-    /// `None` if it is too large. The first part starts with the number of parts, so that those of an earlier session
-    /// are ignored.
-    pub fn cookies(&self, client: &OidcClient, host: &str, seconds: u64) -> Option<SetCookies> {
+    /// The field for `oidc-access-token-header`.
+    pub fn token_field(&self, client: &OidcClient) -> Option<(HeaderName, HeaderValue)> {
+        let (name, token) = (client.options.token_field.as_ref()?, self.tokens.as_ref()?.access.as_ref()?);
+        let scheme = if name == AUTHORIZATION { "Bearer " } else { "" };
+        let mut value = HeaderValue::try_from(format!("{scheme}{token}")).ok()?;
+        value.set_sensitive(true);
+        Some((name.clone(), value))
+    }
+
+    /// `None` if it is too large.
+    pub fn seal(&self, client: &OidcClient, host: &str) -> Option<String> {
         let sealed = client.sessions.close(host, serde_json::to_vec(self).ok()?)?;
-        let count = Some(sealed.len().div_ceil(PART_SIZE)).filter(|count| *count <= MAX_PARTS)?;
-        let mut cookies = SetCookies::default();
-        for (part, number) in sealed.as_bytes().chunks(PART_SIZE).zip(1..) {
-            match (str::from_utf8(part).ok()?, number) {
-                (part, 1) => {
-                    cookies.add(&format!("{COOKIE}{}", client.id), &format!("{count}{part}"), seconds)
-                }
-                (part, _) => cookies.add(&format!("{COOKIE}{}-{number}", client.id), part, seconds),
-            }
-        }
-        Some(cookies)
+        (sealed.len() <= MAX_PARTS * PART_SIZE).then_some(sealed)
     }
 
     pub fn open(sealed: &[u8], client: &OidcClient, host: &str) -> Option<Self> {
         serde_json::from_slice(&client.sessions.open(host, sealed)?).ok()
     }
+}
+
+/// The first part starts with the number of parts, so that those of an earlier session are ignored.
+pub fn cookies(sealed: &str, client: &OidcClient, seconds: u64) -> SetCookies {
+    let (mut cookies, count) = (SetCookies::default(), sealed.len().div_ceil(PART_SIZE));
+    for (part, number) in sealed.as_bytes().chunks(PART_SIZE).map(String::from_utf8_lossy).zip(1..) {
+        match number {
+            1 => cookies.add(&format!("{COOKIE}{}", client.id), &format!("{count}{part}"), seconds),
+            _ => cookies.add(&format!("{COOKIE}{}-{number}", client.id), &part, seconds),
+        }
+    }
+    cookies
 }
 
 /// The sealed session of `client` in a `Cookie` field.
@@ -121,6 +191,10 @@ pub fn deletion(cookies: Option<&HeaderValue>) -> SetCookies {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_base::names::object::ObjectName;
+    use portcullis_snapshot::oidc::{ClientOptions, Credentials};
+    use portcullis_snapshot::providers::Provider;
+
     use super::super::testing::{HOST, login, returned};
     use super::*;
 
@@ -143,18 +217,40 @@ mod tests {
     }
 
     #[test]
+    fn a_cookie_of_the_first_release_with_logins_stays_valid() {
+        let cookie = HeaderValue::from_static(
+            "__Host-portcullis-session-128cfee7bc661986=1usSxGU64L6dHI4afNie-EMcItqMKXsorsImka026g2Mvto0aO1bw8d8vtX9eepP\
+             pia8swF7JzxPlGL4IyHUEtQwAuR0r5-JJmLIGG6ldRB7GYvJ8AdPZk0Yk8jIzVXVfjCSnydlAIvqxXSaIEfRs",
+        );
+        let login = login("default", "groups = staff");
+        let provider =
+            Provider { issuer: "http://127.0.0.1:23071".into(), ..(*login.client.provider).clone() };
+        let credentials = Credentials {
+            client_id: "shop".into(),
+            client_secret: String::new().into(),
+            cookie_secrets: vec![vec![b'c'; 40].into()],
+        };
+        let secret = ObjectName::new("default", "login");
+        let client = OidcClient::new(&secret, credentials.into(), provider.into(), ClientOptions::default());
+        let session =
+            Session::open(&sealed(&cookie, &client).unwrap(), &client, "shop.shop.example").unwrap();
+        assert_eq!(session.user, ["u-4711", "ann@shop.test", "", "staff"]);
+        assert_eq!(session.verdict(&login, session.started + 60), Verdict::Allowed);
+    }
+
+    #[test]
     fn large_sessions_are_split_up_to_a_limit() {
         let client = login("shop", "sub").client;
         let session = |size| Session { user: [0, 0, 0, size].map(|it| "g".repeat(it)), ..Session::default() };
-        let stale = returned(&session(8000).cookies(&client, HOST, 1).unwrap());
+        let stale = returned(&cookies(&session(8000).seal(&client, HOST).unwrap(), &client, 1));
         for (size, parts) in [(10, 1), (2900, 1), (3000, 2), (8900, 3)] {
-            let cookies = session(size).cookies(&client, HOST, 1).unwrap();
+            let cookies = cookies(&session(size).seal(&client, HOST).unwrap(), &client, 1);
             assert_eq!(cookies.0.len(), parts);
             assert!(cookies.0.iter().all(|line| line.to_str().unwrap().find(';').unwrap() <= 4096));
             let field = [returned(&cookies).as_bytes(), stale.as_bytes()].join(&b';');
             let field = HeaderValue::try_from(field).unwrap();
             assert!(Session::open(&sealed(&field, &client).unwrap(), &client, HOST) == Some(session(size)));
         }
-        assert!(session(9000).cookies(&client, HOST, 1).is_none());
+        assert!(session(9000).seal(&client, HOST).is_none());
     }
 }

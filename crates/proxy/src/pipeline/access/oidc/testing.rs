@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::oidc::{Condition, Credentials, OidcClient, OidcLogin};
+use portcullis_snapshot::oidc::{ClientOptions, Condition, Credentials, OidcClient, OidcLogin};
 use portcullis_snapshot::providers::{KeySource, Provider};
 use portcullis_tokens::rules::ClaimRules;
 
@@ -25,8 +25,9 @@ pub fn login(namespace: &str, rules: &str) -> OidcLogin {
     };
     let secret = ObjectName::new(namespace, "login");
     OidcLogin {
-        client: OidcClient::new(&secret, Arc::new(credentials), Arc::new(provider), "openid".into(), None),
+        client: OidcClient::new(&secret, Arc::new(credentials), Arc::new(provider), ClientOptions::default()),
         conditions: Condition::all(&ClaimRules::parse(rules).expect("valid rules")),
+        after_logout: None,
         lifetime: Duration::from_secs(3600),
     }
 }

@@ -21,7 +21,8 @@ pub fn lacks_required(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLo
         EMAIL | EMAIL_DOMAIN => lacks_address(claims),
         _ => claims.get(condition.claim()).is_none(),
     };
-    conditions(logins).any(lacks) || client.passed_groups.iter().any(|name| claims.get(name).is_none())
+    conditions(logins).any(lacks)
+        || client.options.passed_groups.iter().any(|name| claims.get(name).is_none())
 }
 
 /// Whether the ID token lacks the e-mail address, or does not say if it is verified.
@@ -66,9 +67,13 @@ pub fn session(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>], 
         };
         if !named.is_empty() || (condition.accepts_any() && is_affirmative) {
             session.claims.entry(condition.name.to_string()).or_default().extend(named);
+        } else if claims.get(condition.claim()).is_none()
+            && ![EMAIL, EMAIL_DOMAIN].contains(&&*condition.name)
+        {
+            session.missing.insert(condition.name.to_string(), is_left_out(claims, &condition.name));
         }
     }
-    let mut groups: Vec<Cow<'_, str>> = match &client.passed_groups {
+    let mut groups: Vec<Cow<'_, str>> = match &client.options.passed_groups {
         Some(claim) => claims.values(claim),
         None => session.claims.get("groups").into_iter().flatten().map(|it| it.as_str().into()).collect(),
     };
@@ -82,6 +87,13 @@ pub fn session(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>], 
     Some(session)
 }
 
+/// Entra ID refers to its API in place of a claim with too many values.
+fn is_left_out(claims: &Claims, name: &str) -> bool {
+    let all = claims.as_map();
+    all.get("_claim_names").is_some_and(|it| it.get(name).is_some())
+        || name == "groups" && all.contains_key("hasgroups")
+}
+
 fn conditions(logins: &[Arc<OidcLogin>]) -> impl Iterator<Item = &Condition> {
     logins.iter().flat_map(|login| &login.conditions)
 }
@@ -90,7 +102,9 @@ fn conditions(logins: &[Arc<OidcLogin>]) -> impl Iterator<Item = &Condition> {
 fn verified_address(claims: &Claims) -> Option<(&str, &str)> {
     // Some providers send the text.
     let is_true = |value: &Value| *value == true || *value == "true";
-    let address = claims.text(EMAIL).filter(|_| claims.as_map().get(EMAIL_VERIFIED).is_some_and(is_true))?;
+    // In Entra ID, the owner of the domain vouches for the address.
+    let verified = [EMAIL_VERIFIED, "xms_edov"].iter().find_map(|name| claims.as_map().get(*name));
+    let address = claims.text(EMAIL).filter(|_| verified.is_some_and(is_true))?;
     let (local, domain) = address.split_once('@')?;
     let is_plain = |part: &str| {
         is_field_value(part) && !part.contains(|it: char| it.is_whitespace() || "@\"(),:;<>[\\]".contains(it))
@@ -153,7 +167,10 @@ mod tests {
         let logins = rules.map(|rules| Arc::new(login("shop", rules)));
         let session = session(&claims(&user), &logins[0].client, &logins, 5).unwrap();
         let kept = json!({"age": [], "groups": ["g42", "g7", "x,admins"], "org.plan": ["gold"]});
-        assert_eq!(json!(session), json!({"t": 5, "u": ["1", "", "", "g42,g7,x%2Cadmins"], "c": kept}));
+        assert_eq!(
+            json!(session),
+            json!({"t": 5, "u": ["1", "", "", "g42,g7,x%2Cadmins"], "c": kept, "m": {"team": false}})
+        );
     }
 
     #[test]

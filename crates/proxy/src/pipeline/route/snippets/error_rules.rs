@@ -7,8 +7,18 @@ use portcullis_snapshot::hosts::Route;
 
 use super::statements;
 use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
 use crate::pipeline::respond::rules::ResponseRules;
-use crate::pipeline::scripted::{ErrorReply, Scripted};
+use crate::pipeline::scripted::Scripted;
+
+/// The response of an `error_page`, for the case that one of its errors occurs.
+pub struct ErrorReply {
+    rule: ErrorRule,
+    pub reply: Box<Refusal>,
+    has_text: bool,
+    /// Set if the location has header rules.
+    pub rules: Option<Box<ResponseRules>>,
+}
 
 /// Those of the route, or else those of the host. Each sees the variables of its own namespace. `fields` are the header
 /// rules of the route.
@@ -31,7 +41,7 @@ pub fn prepare(
         let mut own = Scripted { assigned, host: scripted.host.clone(), ..Scripted::default() };
         let (page, is_for_owner) = (page.clone(), of_owner.is_some());
         let reply = statements::run(request, route, &page, &page.statements, &mut own).err()?;
-        let rules = (!page.headers.response.is_empty()).then(|| {
+        let rules = (!page.headers.response.is_empty() || !own.fields.is_empty()).then(|| {
             // As if the request were in that location. A guest adds nothing to the page of the owner.
             (own.locations, own.of_owner) = (vec![page], scripted.of_owner.clone().filter(|_| !is_for_owner));
             ResponseRules::new(fields.filter(|_| !is_for_owner), Some(&own), request, route)
@@ -42,14 +52,13 @@ pub fn prepare(
 }
 
 /// The response in place of one with the status `error`, and its status if that differs from the one of `return`.
-pub fn take(scripted: &mut Scripted, error: StatusCode) -> Option<(ErrorReply, Option<StatusCode>)> {
-    let mut replies = std::mem::take(&mut scripted.error_replies).into_iter();
-    let reply = replies.find(|it| it.rule.statuses.contains(&error))?;
+pub fn take(replies: Vec<ErrorReply>, error: StatusCode) -> Option<(ErrorReply, Option<StatusCode>)> {
+    let reply = replies.into_iter().find(|it| it.rule.statuses.contains(&error))?;
     let status = match reply.rule.status {
         PageStatus::OfError => Some(error),
         PageStatus::OfPage => None,
         PageStatus::Fixed(status) => Some(status),
     };
-    let status = status.filter(|_| reply.has_text);
+    let status = status.filter(|_| reply.has_text || reply.reply.status().is_success());
     Some((reply, status))
 }

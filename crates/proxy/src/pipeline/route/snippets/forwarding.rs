@@ -140,6 +140,10 @@ fn target(
             let rest = path.strip_prefix(&**from).or_else(|| decoded.strip_prefix(&**from));
             (scripted.with_query(request, &format!("{to}{}", rest.unwrap_or_default())), to.to_string())
         }
+        PassedTarget::Whole(text) if text.is_path() && scripted.course.is_undecoded => (
+            scripted.assigned.target.clone().unwrap_or_default(),
+            scripted.course.written.clone().unwrap_or_default(),
+        ),
         PassedTarget::Whole(text) => (
             text.fill_for_url(&scripted::values(Some(scripted), request, Some(route)), true),
             text.without_variables(),
@@ -151,9 +155,12 @@ fn target(
     let target = if target.starts_with('?') { format!("/{target}") } else { target };
     let query = target.find('?').and_then(|at| target.get(at..)).unwrap_or_default();
     let mut path = statements::canonical(&target)?;
-    if route.policy.is_nginx && matches!(pass.target, PassedTarget::Prefix { .. }) {
-        let written = respelled_path(target.split('?').next().unwrap_or_default());
-        path = written.map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?;
+    if route.policy.is_nginx {
+        path = target.split('?').next().unwrap_or_default().into();
+        if let PassedTarget::Prefix { .. } = pass.target {
+            path =
+                respelled_path(&path).map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?;
+        }
     }
     let target = Uri::try_from(path + query);
     target

@@ -1,0 +1,94 @@
+//! The annotations of a Gateway: guards that precede its routes, and defaults for them.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_settings::snippets::access_rules::Satisfy;
+use portcullis_snapshot::access::SourceRanges;
+use portcullis_snapshot::from_gateway::{FromGateway, StatedDefault};
+use portcullis_snapshot::hosts::{Route, RouteAction, RoutePolicy};
+use portcullis_store::Store;
+use portcullis_store::objects::gateway::ForRoutes;
+use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::Effects;
+use portcullis_store::routes::gateway::GatewayRoute;
+
+use crate::contents;
+
+pub(super) struct CheckedForRoutes {
+    stated: ForRoutes,
+    /// No setting is part of it, because the routes have those.
+    route: Arc<Route>,
+    pub diagnostics: Vec<Diagnostic>,
+}
+
+impl CheckedForRoutes {
+    pub fn new(stated: &ForRoutes, store: &Store, settings: &Settings) -> Self {
+        let RouteSet { owner, effects, .. } = &*stated.annotated;
+        let [allowed, denied] = [&effects.sources.allowed, &effects.sources.denied].map(|it| it.as_deref());
+        let mut policy = RoutePolicy {
+            satisfy: effects.policy.satisfy.unwrap_or(Satisfy::All),
+            sources: SourceRanges::new(allowed.unwrap_or_default(), denied.unwrap_or_default()),
+            limits: effects.limits.clone(),
+            max_body: None,
+            ..RoutePolicy::new(settings)
+        };
+        let refusal = effects.refusal.or(contents::resolve(effects, store, settings, &mut policy).err());
+        let route = Route {
+            host: HostPattern::Any,
+            path: "/".into(),
+            ingress: owner.name.clone(),
+            kind: owner.kind,
+            created: owner.created,
+            action: refusal.map_or(RouteAction::NotFound, RouteAction::Refuse),
+            withheld: Box::default(),
+            fallback: None,
+            rewrite: None,
+            policy: policy.into(),
+            canary: None,
+            conditional: None,
+            stats: Arc::default(),
+        };
+        let of_contents = contents::diagnose(&stated.annotated, store, settings);
+        let diagnostics = stated.annotated.diagnostics.iter().cloned().chain(of_contents).collect();
+        Self { stated: stated.clone(), route: route.into(), diagnostics }
+    }
+
+    pub fn effects(&self) -> &Arc<Effects> {
+        &self.stated.annotated.effects
+    }
+
+    pub fn guards(&self) -> Option<&Arc<Route>> {
+        (self.refusal().is_some() || self.route.policy.guards().next().is_some()).then_some(&self.route)
+    }
+
+    /// The annotation that closes all routes.
+    pub fn refusal(&self) -> Option<&'static str> {
+        if let RouteAction::Refuse(annotation) = self.route.action { Some(annotation) } else { None }
+    }
+
+    /// A guard that can only be enforced for HTTP requests.
+    pub fn http_restriction(&self) -> Option<&'static str> {
+        self.stated.annotated.http_restriction()
+    }
+
+    /// What `route` gets from the Gateway.
+    pub fn describe_for(&self, route: &GatewayRoute) -> FromGateway<RoutePolicy> {
+        let defaults = self.stated.defaults.iter().map(|(annotation, value)| StatedDefault {
+            annotation,
+            value: value.clone(),
+            is_overridden: route.own_annotations().contains(annotation),
+        });
+        let guards = self.guards().map(|route| route.policy.clone());
+        FromGateway { gateway: self.route.ingress.clone(), guards, defaults: defaults.collect() }
+    }
+}
+
+impl PartialEq for CheckedForRoutes {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.stated, &self.route.policy, self.refusal(), &self.diagnostics)
+            == (&other.stated, &other.route.policy, other.refusal(), &other.diagnostics)
+    }
+}

@@ -1,0 +1,135 @@
+//! The renewals of sessions, which all workers share. Times are Unix seconds.
+//!
+//! A provider can end a session whose refresh token is used twice. Requests with the same session therefore wait for
+//! one renewal, and those that a browser sent before it had the new cookie get the same result.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::sync::watch;
+
+use super::own_cookies::SetCookies;
+
+/// How long a result is kept, also for a browser that has missed the response with its cookie.
+const MEMORY: u64 = 3600;
+/// The pause after an attempt that did not reach the provider.
+const RETRY: u64 = 15;
+/// Room for about 10,000 usual sessions. Beyond that, the oldest results are dropped.
+const MAX_BYTES: usize = 16 << 20;
+/// What an entry costs besides its session.
+const ENTRY_BYTES: usize = 512;
+
+/// A digest of the session that is renewed.
+pub type Key = [u8; 32];
+pub type Pending = watch::Receiver<Option<Renewal>>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Renewal {
+    /// With the next session, sealed.
+    Granted(Arc<str>),
+    Refused,
+    /// With the time of the attempt.
+    Unreachable(u64),
+}
+
+pub struct RenewedCookies {
+    pub cookies: SetCookies,
+    /// After this time, the browser may have a newer session, which a slow response must not replace.
+    pub until: u64,
+}
+
+pub struct Renewals {
+    /// Distinguishes this process from the other replicas.
+    pub replica: u32,
+    table: Mutex<Table>,
+}
+
+impl Default for Renewals {
+    fn default() -> Self {
+        Self { replica: RandomState::new().hash_one(()) as u32, table: Mutex::default() }
+    }
+}
+
+#[derive(Default)]
+struct Table {
+    entries: HashMap<Key, Pending>,
+    /// One for each entry, the oldest first, with its time and its size.
+    order: VecDeque<(Key, u64, usize)>,
+    bytes: usize,
+}
+
+impl Renewals {
+    /// The renewal of a session of `size` bytes. If there is a sender, the caller must ask the provider.
+    pub fn join(&self, key: Key, size: usize, now: u64) -> (Pending, Option<watch::Sender<Option<Renewal>>>) {
+        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        table.prune(now);
+        let holds = |known: &&Pending| match *known.borrow() {
+            Some(Renewal::Granted(_) | Renewal::Refused) => true,
+            Some(Renewal::Unreachable(at)) => now.abs_diff(at) < RETRY,
+            None => known.has_changed().is_ok(),
+        };
+        if let Some(known) = table.entries.get(&key).filter(holds) {
+            return (known.clone(), None);
+        }
+        let (sender, pending) = watch::channel(None);
+        if table.entries.insert(key, pending.clone()).is_none() {
+            table.order.push_back((key, now, ENTRY_BYTES + size));
+            table.bytes += ENTRY_BYTES + size;
+        }
+        (pending, Some(sender))
+    }
+
+    /// Records a logout.
+    pub fn end(&self, login: Key, now: u64) {
+        self.join(login, 0, now).1.into_iter().for_each(|it| _ = it.send_replace(Some(Renewal::Refused)));
+    }
+
+    pub fn has_ended(&self, login: Key) -> bool {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner).entries.contains_key(&login)
+    }
+}
+
+impl Table {
+    fn prune(&mut self, now: u64) {
+        while let Some(&(key, since, size)) = self.order.front()
+            && (self.bytes > MAX_BYTES || now.abs_diff(since) >= MEMORY)
+        {
+            self.order.pop_front();
+            self.entries.remove(&key);
+            self.bytes -= size;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_is_renewed_once_unless_the_provider_was_not_reached() {
+        let renewals = Renewals::default();
+        let starts = |now| renewals.join([0; 32], 100, now).1;
+        drop(starts(0).unwrap());
+        let first = starts(0).expect("the attempt before was abandoned");
+        assert!(starts(0).is_none());
+        first.send_replace(Some(Renewal::Unreachable(1)));
+        assert!(starts(RETRY).is_none());
+        starts(RETRY + 1).unwrap().send_replace(Some(Renewal::Granted("next".into())));
+        let (known, sender) = renewals.join([0; 32], 100, MEMORY - 1);
+        assert_eq!((known.borrow().clone(), sender.is_none()), (Some(Renewal::Granted("next".into())), true));
+        assert!(starts(MEMORY).is_some());
+    }
+
+    #[test]
+    fn holds_thousands_of_results_but_not_all() {
+        let renewals = Renewals::default();
+        let starts = |number: u32| {
+            let mut key = [0; 32];
+            key[..4].copy_from_slice(&number.to_be_bytes());
+            renewals.join(key, 1000, 0).1.map(|sender| sender.send_replace(Some(Renewal::Refused))).is_some()
+        };
+        assert!((0..10_000).all(starts) && !(0..10_000).any(starts));
+        assert!((10_000..12_000).all(starts) && starts(0));
+    }
+}

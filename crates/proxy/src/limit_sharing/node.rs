@@ -1,0 +1,168 @@
+//! A connection to one server: a single one, a Sentinel, or a node of a cluster.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures_util::future::select_ok;
+use portcullis_base::outgoing::connect_directly;
+use portcullis_snapshot::limit_server::LimitServer;
+use portcullis_tls::client::Alpn;
+use redis::aio::{ConnectionLike, MultiplexedConnection};
+use redis::cluster::ClusterClientBuilder;
+use redis::cluster_async::{ClusterConnection, Connect};
+use redis::{
+    AsyncConnectionConfig, Cmd, ConnectionAddr, IntoConnectionInfo, Pipeline, RedisConnectionInfo,
+    RedisError, RedisFuture, Value,
+};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
+
+use super::error::ServerError;
+
+const MAX_PEERS: usize = 8;
+
+pub type Address = (String, u16);
+
+thread_local! {
+    /// For [`Connect`], to which the client of a cluster passes only an address. It runs on the same thread.
+    static CLUSTER: RefCell<Option<Arc<LimitServer>>> = const { RefCell::new(None) };
+}
+
+#[derive(Clone)]
+pub struct Node {
+    commands: MultiplexedConnection,
+    /// Reads and writes the socket until it is dropped.
+    _driver: Arc<JoinSet<()>>,
+}
+
+impl Node {
+    /// The first of `addresses` that responds, or the primary that the first Sentinel names.
+    pub async fn find(server: &LimitServer, addresses: &[Address]) -> Result<Self, ServerError> {
+        let attempts = addresses.iter().map(|(host, port)| {
+            Box::pin(async move {
+                match &server.url.primary {
+                    Some(name) => Self::open(server, host, *port).await?.into_primary(server, name).await,
+                    None => Self::open(server, host, *port).await?.logged_in(server).await,
+                }
+            })
+        });
+        select_ok(attempts).await.map(|(node, _)| node)
+    }
+
+    /// The nodes of its cluster that serve slots.
+    pub async fn peers(&mut self) -> Vec<Address> {
+        let slots: Vec<Vec<Value>> =
+            redis::cmd("CLUSTER").arg("SLOTS").query_async(self).await.unwrap_or_default();
+        let nodes = slots.iter().flat_map(|range| range.iter().skip(2)).filter_map(|node| {
+            let [host, port, ..] = node.as_sequence()? else { return None };
+            Some((redis::from_redis_value_ref(host).ok()?, redis::from_redis_value_ref(port).ok()?))
+        });
+        BTreeSet::<Address>::from_iter(nodes).into_iter().take(MAX_PEERS).collect()
+    }
+
+    /// A client that follows the slots of the cluster to which `addresses` belong.
+    pub async fn cluster(
+        server: &Arc<LimitServer>,
+        addresses: Vec<Address>,
+    ) -> Result<ClusterConnection<Self>, ServerError> {
+        CLUSTER.set(Some(server.clone()));
+        let client = ClusterClientBuilder::new(addresses)
+            .retries(1)
+            .min_retry_wait(1)
+            .max_retry_wait(10)
+            .connection_timeout(server.timeout / 4);
+        Ok(client.build()?.get_async_generic_connection().await?)
+    }
+
+    async fn open(server: &LimitServer, host: &str, port: u16) -> Result<Self, ServerError> {
+        let tcp = connect_directly((host, port)).await?;
+        tcp.set_nodelay(true)?;
+        let Some(tls) = &server.tls else { return Self::over(tcp).await };
+        // Servers announce their addresses, and share the certificate for the configured name.
+        let mut names = [host].into_iter().chain(server.url.servers.iter().map(|(host, _)| host.as_str()));
+        let (name, peer) =
+            (names.find(|it| it.parse::<IpAddr>().is_err()).unwrap_or(host), tcp.peer_addr()?.ip());
+        Self::over(tls.connect(tcp, name, peer, Alpn::None).await?).await
+    }
+
+    async fn over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Self, ServerError> {
+        let info = RedisConnectionInfo::default().set_skip_set_lib_name();
+        let config = AsyncConnectionConfig::new().set_response_timeout(None);
+        let (commands, driver) = MultiplexedConnection::new_with_config(&info, stream, config).await?;
+        Ok(Self { commands, _driver: JoinSet::from_iter([driver]).into() })
+    }
+
+    async fn authenticate(&mut self, server: &LimitServer) -> Result<(), ServerError> {
+        let Some(account) = &server.account else { return Ok(()) };
+        let mut command = redis::cmd("AUTH");
+        command.arg(account.username.as_ref().map(|name| name.as_slice())).arg(account.password.as_slice());
+        Ok(command.exec_async(self).await?)
+    }
+
+    async fn logged_in(mut self, server: &LimitServer) -> Result<Self, ServerError> {
+        self.authenticate(server).await?;
+        if server.url.database != 0 {
+            redis::cmd("SELECT").arg(server.url.database).exec_async(&mut self).await?;
+        }
+        Ok(self)
+    }
+
+    /// Sentinels have the password of the primary, or none.
+    async fn into_primary(mut self, server: &LimitServer, name: &str) -> Result<Self, ServerError> {
+        let mut question = redis::cmd("SENTINEL");
+        question.arg("GET-MASTER-ADDR-BY-NAME").arg(name);
+        let address: Option<(String, u16)> = match question.query_async(&mut self).await {
+            Err(error) if error.code() == Some("NOAUTH") => {
+                if self.authenticate(server).await.is_err() {
+                    // With `requirepass`, a Sentinel has only the default user.
+                    let password = server.account.as_ref().map(|it| it.password.as_slice());
+                    redis::cmd("AUTH").arg(password).exec_async(&mut self).await?;
+                }
+                question.query_async(&mut self).await?
+            }
+            other => other?,
+        };
+        let (host, port) = address.ok_or(ServerError::UnknownPrimary)?;
+        Self::open(server, &host, port).await?.logged_in(server).await
+    }
+}
+
+impl Connect for Node {
+    fn connect_with_config<'a, T>(info: T, _: AsyncConnectionConfig) -> RedisFuture<'a, Self>
+    where
+        T: IntoConnectionInfo + Send + 'a,
+    {
+        let server = CLUSTER.with_borrow(Clone::clone);
+        Box::pin(async move {
+            let failure = |error: ServerError| RedisError::from(std::io::Error::other(error.to_string()));
+            let info = info.into_connection_info()?;
+            let (Some(server), ConnectionAddr::Tcp(host, port)) = (server, info.addr()) else {
+                return Err(failure(ServerError::Response));
+            };
+            let node = async { Self::open(&server, host, *port).await?.logged_in(&server).await };
+            let node = tokio::time::timeout(server.timeout / 4, node).await;
+            node.unwrap_or(Err(ServerError::Timeout)).map_err(failure)
+        })
+    }
+}
+
+impl ConnectionLike for Node {
+    fn req_packed_command<'a>(&'a mut self, command: &'a Cmd) -> RedisFuture<'a, Value> {
+        self.commands.req_packed_command(command)
+    }
+
+    fn req_packed_commands<'a>(
+        &'a mut self,
+        commands: &'a Pipeline,
+        offset: usize,
+        count: usize,
+    ) -> RedisFuture<'a, Vec<Value>> {
+        self.commands.req_packed_commands(commands, offset, count)
+    }
+
+    fn get_db(&self) -> i64 {
+        self.commands.get_db()
+    }
+}

@@ -1,0 +1,72 @@
+//! The guards in the annotations of a Gateway. They precede all that a route configures, and see none of it.
+
+use std::sync::Arc;
+
+use http::header::COOKIE;
+use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::oidc::USER_FIELDS;
+
+use super::addresses::{self, Requirement};
+use super::{certificate, closed};
+use crate::pipeline::context::RequestContext;
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::route::matched::Matched;
+use crate::pipeline::route::view::RouteView;
+
+/// Applies the rules that no credential lifts. Returns the guards unless the request has passed them.
+#[inline]
+pub fn screen(
+    view: &RouteView<'_>,
+    context: &mut RequestContext<'_>,
+) -> Result<Option<Box<Matched>>, Box<Refusal>> {
+    match view.listener.and_then(|listener| listener.guards.as_ref()) {
+        Some(guards) => screen_with(view, guards, context),
+        None => Ok(None),
+    }
+}
+
+#[inline(never)]
+fn screen_with(
+    view: &RouteView<'_>,
+    guards: &Arc<Route>,
+    context: &mut RequestContext<'_>,
+) -> Result<Option<Box<Matched>>, Box<Refusal>> {
+    let passed = context.filtering.as_ref().and_then(|it| it.gateway.as_ref());
+    if passed.is_some_and(|passed| passed.ingress == guards.ingress) {
+        return Ok(None);
+    }
+    let rules = &guards.policy.authentication;
+    let token = rules.token().map(|auth| auth.source.field().cloned().unwrap_or(COOKIE));
+    let credentials = [token, rules.api_key().map(|auth| auth.field.clone())];
+    context.record.withhold_fields(|name| credentials.iter().flatten().any(|it| it == name));
+    if addresses::requirement(view.request, guards, None) == Requirement::Denied {
+        return Err(Refusal::address_denied());
+    }
+    closed::check_route(guards)?;
+    Ok(Some(Box::new(Matched {
+        route: guards.clone(),
+        certificate: certificate::check(view)?,
+        service: None,
+    })))
+}
+
+/// What the guards find out becomes part of the request, so that routes can match on it.
+pub async fn admit(
+    guards: &Matched,
+    request: &mut ClientRequest<'_>,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    let (policy, rules) = (&guards.route.policy, &guards.route.policy.authentication);
+    if rules.oidc().is_some() {
+        request.remove_fields(USER_FIELDS.to_vec());
+    }
+    let fields = super::decide(request, guards, context).await?.fields();
+    request.remove_fields(policy.identity_fields().cloned().collect());
+    let filtering = context.filtering.get_or_insert_default();
+    let of_key = rules.api_key().map(|auth| &auth.name_field);
+    filtering.vouched.extend(fields.iter().map(|(name, _)| name).chain(of_key).cloned());
+    filtering.gateway = Some(guards.route.clone());
+    fields.into_iter().for_each(|(name, value)| request.add_field(&name, value));
+    Ok(())
+}

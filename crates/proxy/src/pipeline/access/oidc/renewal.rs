@@ -1,0 +1,199 @@
+//! Renewal of a session by its refresh token (OpenID Connect Core, section 12).
+//!
+//! Replicas share no state, and a provider may accept a refresh token only once. So they take turns: the one that got
+//! the tokens renews them after half of their validity, and each other one at a time of its own in the last quarter.
+//! For an active user, the next cookie arrives before a second replica tries.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use portcullis_base::clock;
+use portcullis_snapshot::oidc::OidcLogin;
+use portcullis_telemetry::reasons::Reason;
+use portcullis_tokens::claims::Claims;
+use tokio::task::spawn_local;
+use tokio::time::timeout;
+
+use super::cache::OpenSession;
+use super::exchange::{Exchange, TokenFailure};
+use super::session::{self, Session, Tokens};
+use super::{sharing, user};
+use crate::exchange::renewals::{Key, Renewal, RenewedCookies};
+use crate::pipeline::providers;
+use crate::pipeline::refusal::Refusal;
+use crate::pipeline::shared::Pipeline;
+
+/// How long a request waits for the provider. After that, it passes with the session that it has.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+/// Renewals of a worker that wait for a provider. A namespace gets 256.
+const MAX_WAITING: usize = 320;
+/// Remembered renewals through which an outdated cookie leads to the current session.
+const MAX_STEPS: usize = 64;
+
+pub struct Renewed {
+    /// `None` if the provider has ended it.
+    pub session: Option<Rc<OpenSession>>,
+    pub cookies: Option<RenewedCookies>,
+}
+
+/// Whether it is the turn of `replica` to renew tokens that are valid for `validity` seconds.
+pub fn is_due(tokens: &Tokens, validity: u64, replica: u32, now: u64) -> bool {
+    let start = match u64::from(tokens.owner ^ replica) {
+        0 => validity.div_ceil(2),
+        other => validity - other.wrapping_add(tokens.issued) % (validity / 4 + 1),
+    };
+    tokens.refresh.is_some() && now.saturating_sub(tokens.issued) >= start
+}
+
+pub async fn renew(
+    pipeline: &Rc<Pipeline>,
+    login: &Arc<OidcLogin>,
+    host: &str,
+    mut open: Rc<OpenSession>,
+) -> Result<Renewed, Box<Refusal>> {
+    let (client, renewals, mut cookies) = (&login.client, &pipeline.providers.renewals, None);
+    let routes = pipeline.worker.with_snapshot(|snapshot| sharing::on_all_ports(snapshot, Some(host)));
+    let logins = [sharing::logins_of(client, &routes), vec![login.clone()]].concat();
+    Refusal::check_work()?;
+    for _ in 0..MAX_STEPS {
+        let (now, Some(tokens)) = (clock::seconds(), &open.session.tokens) else { break };
+        let validity = tokens.validity(client);
+        if !is_due(tokens, validity, renewals.replica, now) {
+            return Ok(Renewed { session: Some(open), cookies });
+        }
+        if renewals.has_ended(lineage(login, host, &open.session)) {
+            break;
+        }
+        let is_overdue = now.saturating_sub(tokens.issued) >= validity;
+        let size = serde_json::to_vec(&open.session).map_or(0, |it| it.len() * 4 / 3);
+        let (mut pending, sender) = renewals.join(key(login, host, tokens), size, now);
+        if let Some(sender) = sender {
+            let Some(slot) = pipeline.renewing.take(&client.provider.namespace, 1, MAX_WAITING) else {
+                return if is_overdue { Err(busy()) } else { Ok(Renewed { session: Some(open), cookies }) };
+            };
+            let attempt = attempt(pipeline.clone(), logins.clone(), host.into(), open.session.clone());
+            // The provider replaces the token even if the client leaves.
+            spawn_local(async move {
+                sender.send_replace(Some(
+                    attempt.await.unwrap_or_else(|| Renewal::Unreachable(clock::seconds())),
+                ));
+                drop(slot);
+            });
+        }
+        let outcome = timeout(MAX_WAIT, pending.wait_for(Option::is_some)).await;
+        let sealed = match outcome.ok().and_then(|it| it.ok()?.clone()) {
+            Some(Renewal::Granted(sealed)) => sealed,
+            Some(Renewal::Refused) if is_overdue => break,
+            // Another replica can have used the token, and the browser is about to get its cookie.
+            Some(Renewal::Refused | Renewal::Unreachable(_)) | None => {
+                return Ok(Renewed { session: Some(open), cookies });
+            }
+        };
+        let Some(next) = pipeline.sessions.open_sealed(sealed.as_bytes(), client, host) else { break };
+        let until = next.session.tokens.as_ref().map_or(0, |it| it.issued + it.validity(client).div_ceil(2));
+        cookies = Some(RenewedCookies {
+            cookies: session::cookies(&sealed, client, sharing::lifetime(&logins)),
+            until,
+        });
+        open = next;
+    }
+    Ok(Renewed { session: None, cookies: None })
+}
+
+/// At a logout: no earlier cookie of the session leads to a current one any more.
+pub fn end(pipeline: &Pipeline, login: &OidcLogin, host: &str, session: &Session) {
+    if session.tokens.as_ref().is_some_and(|it| it.refresh.is_some()) {
+        pipeline.providers.renewals.end(lineage(login, host, session), clock::seconds());
+    }
+}
+
+/// The same for all renewals of a login.
+fn lineage(login: &OidcLogin, host: &str, session: &Session) -> Key {
+    let code = session.tokens.as_ref().map_or(0, |it| it.code);
+    key_of(&format!("login {} {host} {code} {}", login.client.id, session.user[0]))
+}
+
+/// A provider that does not rotate its refresh tokens issues the same one again.
+fn key(login: &OidcLogin, host: &str, tokens: &Tokens) -> Key {
+    key_of(&format!(
+        "{} {host} {} {}",
+        login.client.id,
+        tokens.issued,
+        tokens.refresh.as_deref().unwrap_or("")
+    ))
+}
+
+fn key_of(text: &str) -> Key {
+    digest(&SHA256, text.as_bytes()).as_ref().try_into().unwrap_or_default()
+}
+
+/// `None` if the provider gives no decision.
+async fn attempt(
+    pipeline: Rc<Pipeline>,
+    logins: Vec<Arc<OidcLogin>>,
+    host: String,
+    old: Session,
+) -> Option<Renewal> {
+    let (client, before) = (&logins.last()?.client, old.tokens.clone()?);
+    let (issuer, metadata) =
+        (&*client.provider.issuer, providers::metadata(&pipeline, &client.provider).await?);
+    let exchange = Exchange { pipeline: &pipeline, client, metadata: &metadata };
+    let response = match exchange.refresh(before.refresh.as_ref()?).await {
+        Ok(response) => response,
+        Err(TokenFailure::Refused(error))
+            if !matches!(&*error, "server_error" | "temporarily_unavailable") =>
+        {
+            tracing::info!(issuer, error, "the provider does not renew a session");
+            return Some(Renewal::Refused);
+        }
+        Err(error) => {
+            tracing::warn!(issuer, %error, "cannot renew a session; it stays valid");
+            return None;
+        }
+    };
+    let stated = match response.id_token {
+        Some(_) => match exchange.claims(&response, None, &logins).await {
+            Ok((claims, _)) => Some((claims, clock::seconds())),
+            Err(refusal) if refusal.reason == Reason::ProviderUnavailable => None,
+            Err(_) => return Some(Renewal::Refused),
+        },
+        None => {
+            let is_complete =
+                |it: &Claims| before.needs_user_info || !user::lacks_required(it, client, &logins);
+            exchange.user_info(&response, &old.user[0]).await.filter(is_complete).map(|it| (it, old.started))
+        }
+    };
+    let next = match stated.map(|(claims, time)| user::session(&claims, client, &logins, time)) {
+        Some(Some(next)) if next.user[0] == old.user[0] => next,
+        Some(_) => return Some(Renewal::Refused),
+        // Claims that are not stated again keep their age.
+        None => old,
+    };
+    let sealed = Session { tokens: exchange.kept(&response, before), ..next }.seal(client, &host);
+    Some(sealed.map_or(Renewal::Refused, |sealed| Renewal::Granted(sealed.into())))
+}
+
+fn busy() -> Box<Refusal> {
+    Refusal::new(Reason::ProviderUnavailable, "too many sessions wait for the provider, try again later")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_owner_is_first_and_every_replica_is_in_time(owner: u32, other: u32, validity in 2..100_000u64) {
+            prop_assume!(owner != other);
+            let tokens = Tokens { issued: 1000, owner, refresh: Some("r".into()), ..Tokens::default() };
+            let is_due = |replica, age| is_due(&tokens, validity, replica, 1000 + age);
+            let half = validity.div_ceil(2);
+            prop_assert!(!is_due(owner, half - 1) && is_due(owner, half));
+            prop_assert!(!is_due(other, half) && is_due(other, validity));
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The logins of a host. Those with the same client share a session, which must have the claims that any of them names.
+
+use std::sync::Arc;
+
+use ahash::HashSet;
+use portcullis_base::work;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::gateways::Listener;
+use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::oidc::{OidcClient, OidcLogin};
+
+/// Work units for each route of a host that is searched for logins.
+const ROUTE_COST: usize = 20;
+
+/// One route for each login: that of the Gateway, then the oldest first.
+pub fn routes_with_login<'a>(
+    listeners: impl Iterator<Item = &'a Arc<Listener>>,
+    hosts: impl Iterator<Item = &'a Arc<Host>>,
+) -> Vec<Arc<Route>> {
+    let all = hosts.flat_map(|host| host.routes.iter().chain(&host.unmatched));
+    let all = all.flat_map(Route::with_alternatives).take_while(|_| work::spend(ROUTE_COST));
+    let mut seen = HashSet::default();
+    let mut is_new = |route: &&Arc<Route>| {
+        route.policy.authentication.oidc().is_some_and(|it| seen.insert(Arc::as_ptr(it)))
+    };
+    let mut routes: Vec<_> = all.filter(&mut is_new).collect();
+    routes.sort_by(|a, b| a.age_order().cmp(&b.age_order()));
+    listeners.filter_map(|it| it.guards.as_ref()).filter(is_new).chain(routes).cloned().collect()
+}
+
+/// Like [`routes_with_login`] for all ports, which cookies ignore.
+pub fn on_all_ports(snapshot: &Snapshot, name: Option<&str>) -> Vec<Arc<Route>> {
+    let listeners = || snapshot.gateways.0.keys().filter_map(|site| snapshot.listener(*site, name));
+    let of_ingresses = name.and_then(|name| snapshot.hosts.find(name));
+    routes_with_login(listeners(), listeners().flat_map(|it| it.serving(name)).chain(of_ingresses))
+}
+
+pub fn logins_of(client: &OidcClient, routes: &[Arc<Route>]) -> Vec<Arc<OidcLogin>> {
+    let all = routes.iter().filter_map(|route| route.policy.authentication.oidc());
+    all.filter(|login| login.client.id == client.id).cloned().collect()
+}
+
+/// The seconds for which the browser keeps their cookie.
+pub fn lifetime(logins: &[Arc<OidcLogin>]) -> u64 {
+    logins.iter().map(|login| login.lifetime.as_secs()).max().unwrap_or_default()
+}

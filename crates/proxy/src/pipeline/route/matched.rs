@@ -1,0 +1,16 @@
+//! What the stage passes on to access control.
+
+use std::sync::Arc;
+
+use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::hosts::Route;
+
+use crate::pipeline::access::certificate::CertificateFields;
+
+pub struct Matched {
+    pub route: Arc<Route>,
+    /// Set if the host requests client certificates.
+    pub certificate: Option<Box<CertificateFields>>,
+    /// At a waypoint: the Service of the tunnel.
+    pub service: Option<Arc<Cluster>>,
+}

@@ -1,0 +1,22 @@
+//! What the annotations of a Gateway give to its routes (`docs/adr/0076-annotations-of-a-gateway.md`).
+
+use std::sync::Arc;
+
+use portcullis_base::names::object::ObjectName;
+
+/// `P` is the type of route policies, which contain this.
+#[derive(Debug, PartialEq)]
+pub struct FromGateway<P> {
+    pub gateway: ObjectName,
+    /// Has only the guards of the Gateway.
+    pub guards: Option<Arc<P>>,
+    pub defaults: Box<[StatedDefault]>,
+}
+
+#[derive(Debug, PartialEq)]
+pub struct StatedDefault {
+    pub annotation: &'static str,
+    pub value: Box<str>,
+    /// The route has the annotation too.
+    pub is_overridden: bool,
+}

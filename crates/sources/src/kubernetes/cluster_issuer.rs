@@ -1,0 +1,93 @@
+//! The keys with which the API server signs ServiceAccount tokens.
+//!
+//! They come from the API server itself, whatever its `jwks_uri` is, so the credentials of the gateway go nowhere else.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_kube::{Api, KEY_SET};
+use portcullis_snapshot::providers::ClusterIssuer;
+use portcullis_store::Event;
+use portcullis_store::objects::ObjectName;
+use portcullis_tokens::keys::KeySet;
+use portcullis_tokens::token::Token;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+use zeroize::Zeroizing;
+
+use super::aggregator::{Aggregator, Delta, WatchId};
+use super::cache::ObjectJson;
+use super::cache_handle::TargetCache;
+
+pub(super) const PARTITION: &str = "cluster-issuer";
+/// There is no watch. A new key is published before it signs.
+const INTERVAL: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_secs(2);
+/// Longest delay of the initial sync.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const OWN_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+/// What distributions pass as `--api-audiences`. Outside of a pod, no token of the gateway shows the actual ones.
+const USUAL_AUDIENCES: [&str; 3] =
+    ["api", "https://kubernetes.default.svc", "https://kubernetes.default.svc.cluster.local"];
+
+/// Also the entry of the on-disk cache.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Published {
+    issuer: Box<str>,
+    #[serde(default)]
+    keys: String,
+}
+
+/// The last keys stay in use while the API server is unavailable.
+pub(super) async fn follow(api: Api, aggregator: Rc<Aggregator>, id: WatchId, cache: Option<TargetCache>) {
+    let (name, mut known) = (ObjectName::new("", "keys"), None);
+    loop {
+        let fetched = timeout(TIMEOUT, fetch(&api)).await.unwrap_or_else(|_| Err("no response".into()));
+        let pause = if fetched.is_ok() { INTERVAL } else { RETRY };
+        let fetched = match (fetched, &cache) {
+            (Err(error), Some(cache)) if known.is_none() => restore(cache, &name).await.ok_or(error),
+            (fetched, _) => fetched,
+        };
+        let change = match fetched {
+            Ok(published) if known.as_ref() != Some(&published) => {
+                if let Some((cache, json)) = cache.as_ref().zip(serde_json::to_vec(&published).ok()) {
+                    cache.objects(vec![(name.clone(), Some(ObjectJson::new(json)))]).await;
+                    cache.confirmed("0").await;
+                }
+                Some(known.insert(published).to_issuer())
+            }
+            Err(error) if known.is_none() => Some(Err(error)),
+            Ok(_) | Err(_) => None,
+        };
+        if let Some(issuer) = change {
+            aggregator.listed(id);
+            aggregator
+                .send(Delta { events: vec![Event::ClusterIssuer(issuer)], ..Delta::default() }, None)
+                .await;
+        }
+        sleep(pause).await;
+    }
+}
+
+async fn fetch(api: &Api) -> Result<Published, String> {
+    let document = api.get("/.well-known/openid-configuration").await.map_err(|error| error.to_string())?;
+    let Published { issuer, .. } = serde_json::from_slice(&document).or(Err("it names no issuer"))?;
+    let keys = api.get(KEY_SET).await.map_err(|error| error.to_string())?;
+    Ok(Published { issuer, keys: KeySet::from_json(&keys).map_err(|error| error.to_string())?.to_json() })
+}
+
+async fn restore(cache: &TargetCache, name: &ObjectName) -> Option<Published> {
+    serde_json::from_slice(cache.restore(Some(name.clone())).await?.objects.first()?).ok()
+}
+
+impl Published {
+    fn to_issuer(&self) -> Result<Arc<ClusterIssuer>, String> {
+        let keys = KeySet::from_json(self.keys.as_bytes()).map_err(|error| error.to_string())?.into();
+        let own = Zeroizing::new(std::fs::read_to_string(OWN_TOKEN).unwrap_or_default());
+        let own = Token::parse(own.trim()).ok();
+        let actual = own.iter().flat_map(Token::unverified_audiences);
+        let own_audiences = actual.chain(USUAL_AUDIENCES).chain([&*self.issuer]).map(Box::from).collect();
+        Ok(Arc::new(ClusterIssuer { issuer: self.issuer.clone(), keys, own_audiences }))
+    }
+}

@@ -1,0 +1,62 @@
+//! The annotations for JSON Web Tokens. `compile` reports those that are missing.
+
+use std::sync::Arc;
+
+use http::HeaderName;
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::providers::KeySource;
+use portcullis_snapshot::tokens::TokenSource;
+use portcullis_tokens::claims::ClaimName;
+use portcullis_tokens::rules::ClaimRules;
+use portcullis_tokens::token::Audiences;
+
+use super::references::SecretNameError;
+
+/// The issuer that stands for the API server.
+pub const CLUSTER: &str = "cluster";
+/// Where a Secret or ConfigMap has a key set, in order of precedence.
+pub const KEY_SET_KEYS: [&str; 2] = ["jwks.json", "jwks"];
+
+/// The annotations `jwt-*`. Any of them makes the routes require a token.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StatedToken {
+    /// `jwt-issuer` and its options.
+    pub single: StatedIssuer,
+    /// `jwt-issuers`.
+    pub listed: Vec<StatedIssuer>,
+    pub source: TokenSource,
+    pub fields: Box<[(HeaderName, ClaimName)]>,
+}
+
+impl StatedToken {
+    /// Each with whether it is an entry of `jwt-issuers`.
+    pub fn issuers(&self) -> impl Iterator<Item = (&StatedIssuer, bool)> {
+        let has_single = self.listed.is_empty() || self.single != StatedIssuer::default();
+        has_single.then_some((&self.single, false)).into_iter().chain(self.listed.iter().map(|it| (it, true)))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StatedIssuer {
+    pub provider: StatedProvider,
+    /// Replace those of `provider`. More than one is a mistake.
+    pub stored_keys: Vec<StoredKeys>,
+    pub audiences: Option<Audiences>,
+    pub required: ClaimRules,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum StoredKeys {
+    Secret(ObjectName),
+    ConfigMap(ObjectName),
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StatedProvider {
+    /// Empty if it is not set.
+    pub issuer: Box<str>,
+    pub keys: KeySource,
+    /// Secret whose `ca.crt` replaces the public roots.
+    pub ca_secret: Option<Result<ObjectName, SecretNameError>>,
+    pub namespace: Arc<str>,
+}

@@ -1,0 +1,105 @@
+//! Where large providers depart from OpenID Connect. They are recognized by the issuer that a route names.
+
+const GOOGLE: &str = "https://accounts.google.com";
+/// In the issuer that Entra ID publishes for several tenants. Tokens have their claim `tid` in its place.
+const TENANT: &str = "{tenantid}";
+/// The path segments that stand for several tenants.
+const TENANT_GROUPS: [&str; 2] = ["common", "organizations"];
+
+pub fn is_google(issuer: &str) -> bool {
+    issuer == GOOGLE
+}
+
+pub fn is_keycloak(issuer: &str) -> bool {
+    issuer.contains("/realms/")
+}
+
+pub fn is_entra(issuer: &str) -> bool {
+    ["https://login.microsoftonline.", "https://sts.windows.net/"].iter().any(|it| issuer.starts_with(it))
+}
+
+/// Whether the tokens come from every tenant of Entra ID, which anyone can create.
+pub fn is_for_all_tenants(issuer: &str) -> bool {
+    let mut segments = issuer.trim_end_matches('/').rsplit('/');
+    let is_group = |segment: Option<&str>| segment.is_some_and(|it| TENANT_GROUPS.contains(&it));
+    issuer.contains(TENANT)
+        || match segments.next() {
+            Some("v2.0") => is_group(segments.next()),
+            last => is_group(last) && is_entra(issuer),
+        }
+}
+
+/// Azure AD B2C publishes a document for each user flow, and all name the issuer of the tenant.
+fn is_user_flow(issuer: &str) -> bool {
+    issuer.split('/').skip(3).any(|it| it.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("b2c_1")))
+}
+
+/// Whether tokens can have another `iss`, which the discovery document tells.
+pub fn is_alias(issuer: &str) -> bool {
+    is_for_all_tenants(issuer) || is_user_flow(issuer)
+}
+
+/// Whether no token has `issuer` in `iss`, and it is no pattern for them either.
+pub fn needs_discovery(issuer: &str) -> bool {
+    is_for_all_tenants(issuer) && !issuer.contains(TENANT)
+}
+
+/// The issuer as the start of a URL.
+pub(crate) fn location(issuer: &str) -> String {
+    issuer.replace(TENANT, "common")
+}
+
+/// Whether the document of `issuer` may name the issuer `published`.
+pub(crate) fn may_publish(issuer: &str, published: &str) -> bool {
+    let is_same_origin = || issuer.split('/').take(3).eq(published.split('/').take(3));
+    match published.contains(TENANT) {
+        true => is_for_all_tenants(issuer),
+        false => published == issuer || is_user_flow(issuer) && is_same_origin(),
+    }
+}
+
+/// Whether `iss` names `issuer`. `tenant` is the claim `tid`.
+pub fn names(issuer: &str, iss: &str, tenant: Option<&str>) -> bool {
+    match issuer.split_once(TENANT) {
+        Some((start, end)) => {
+            let named = iss.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+            named.is_some_and(|named| !named.is_empty() && Some(named) == tenant)
+        }
+        None => iss == issuer || is_google(issuer) && iss == "accounts.google.com",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEMPLATE: &str = "https://login.microsoftonline.com/{tenantid}/v2.0";
+
+    #[test]
+    fn a_document_names_another_issuer_only_for_tenants_and_user_flows() {
+        let flow = "https://shop.b2clogin.com/shop.onmicrosoft.com/B2C_1_signin/v2.0";
+        for (issuer, published, may) in [
+            ("https://login.microsoftonline.com/organizations/v2.0", TEMPLATE, true),
+            ("https://login.microsoftonline.com/common", "https://sts.windows.net/{tenantid}/", true),
+            (TEMPLATE, TEMPLATE, true),
+            ("https://login.microsoftonline.com/t1/v2.0", TEMPLATE, false),
+            ("https://id.test/realms/common", "https://id.test/realms/{tenantid}", false),
+            (flow, "https://shop.b2clogin.com/t1/v2.0/", true),
+            (flow, "https://other.b2clogin.com/t1/v2.0/", false),
+            (flow, "https://shop.b2clogin.com/{tenantid}/v2.0/", false),
+            ("https://id.test/a", "https://id.test/b", false),
+        ] {
+            assert_eq!(may_publish(issuer, published), may, "{issuer} {published}");
+        }
+    }
+
+    #[test]
+    fn the_tenant_in_the_issuer_is_that_of_the_token() {
+        let iss = "https://login.microsoftonline.com/t1/v2.0";
+        assert_eq!([Some("t1"), Some("t2"), None].map(|tid| names(TEMPLATE, iss, tid)), [true, false, false]);
+        assert!(
+            !names(TEMPLATE, TEMPLATE, Some("t1")) && !names(TEMPLATE, "https://a.test/t1/v2.0", Some("t1"))
+        );
+        assert!(names(GOOGLE, "accounts.google.com", None) && !names("https://a.test", "a.test", None));
+    }
+}
