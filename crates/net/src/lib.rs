@@ -31,3 +31,4 @@ pub mod subscriber;
 pub mod testing;
 pub mod turns;
 pub mod udp;
+pub mod windows;

@@ -11,10 +11,10 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use portcullis_base::clock;
-use portcullis_net::buffers;
 use portcullis_net::connections::{BLOCKED, Connections, OPEN};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::files::{FileLimit, WorkerFiles};
+use portcullis_net::{buffers, windows};
 use portcullis_snapshot::clusters::ClusterKey;
 use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::reasons::Reason;
@@ -30,6 +30,8 @@ const MIB: usize = 1 << 20;
 const PER_LONG_QUEUE: usize = 16 * MIB;
 /// The memory of a worker, divided by its requests and by this, is the size of a queue. A transfer fills up to six.
 const QUEUE_FRACTION: usize = 32;
+/// The part of the memory of a worker by which flow-control windows can grow.
+const WINDOW_FRACTION: usize = 8;
 /// Requests of a backend that the memory limit never refuses.
 const MIN_REQUESTS: usize = 16;
 /// Totals of a worker. A namespace gets 80 % of each.
@@ -118,6 +120,7 @@ impl Budgets {
         self.pressure.set(pressure);
         self.long_queues.set(reading.share() / PER_LONG_QUEUE);
         self.queue.set(reading.share() / QUEUE_FRACTION);
+        windows::set_budget(reading.share() / WINDOW_FRACTION);
         self.size_queues();
     }
 

@@ -1,5 +1,7 @@
 //! Limits and windows of a connection.
 
+use portcullis_net::windows::MAX_BUDGET;
+
 /// Initial window of a connection.
 pub const DEFAULT_WINDOW: u32 = 65_535;
 
@@ -11,7 +13,7 @@ pub struct Config {
     pub windows: Windows,
 }
 
-/// Flow-control windows for request bodies, in bytes.
+/// Flow-control windows for request bodies, in bytes. Those of distant clients [grow further](portcullis_net::windows).
 #[derive(Clone, Copy, Debug)]
 pub struct Windows {
     /// What each stream has, whatever the others hold.
@@ -28,7 +30,7 @@ impl Config {
     pub fn connection_window(&self) -> u32 {
         let Windows { initial, largest, spare } = self.windows;
         let streams = initial.saturating_mul(self.limits.streams).saturating_add(spare);
-        streams.saturating_add(largest).clamp(DEFAULT_WINDOW, u32::MAX >> 1)
+        streams.saturating_add(largest).clamp(DEFAULT_WINDOW, (u32::MAX >> 1) - MAX_BUDGET)
     }
 }
 

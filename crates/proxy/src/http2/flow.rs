@@ -1,5 +1,9 @@
 //! Flow-control windows (RFC 9113, section 5.2).
 
+use std::time::Duration;
+
+use portcullis_net::windows::Growth;
+
 use super::frame::{ErrorCode, Violation};
 
 const MAX_WINDOW: i64 = (1 << 31) - 1;
@@ -55,17 +59,19 @@ pub struct ReceiveWindow {
     size: u32,
     /// Released bytes at which a WINDOW_UPDATE is due.
     step: u32,
+    /// Size at the start.
+    initial: u32,
     /// Part of `size` that was borrowed from the spare window of the connection.
     borrowed: u32,
     /// Bytes that were received but not released.
     held: usize,
-    /// Released bytes for which no WINDOW_UPDATE was sent.
-    released: usize,
+    /// Released bytes for which no WINDOW_UPDATE was sent. Negative while the window shrinks.
+    released: i64,
 }
 
 impl ReceiveWindow {
     pub fn new(size: u32, step: u32) -> Self {
-        Self { size, step, borrowed: 0, held: 0, released: 0 }
+        Self { size, step, initial: size, borrowed: 0, held: 0, released: 0 }
     }
 
     pub fn size(&self) -> u32 {
@@ -78,12 +84,25 @@ impl ReceiveWindow {
 
     /// Grows towards `largest` at the expense of `spare`. Returns the growth.
     pub fn grow(&mut self, largest: u32, spare: &mut u32) -> u32 {
-        let growth = largest.saturating_sub(self.size).min(*spare);
+        let growth = largest.saturating_sub(self.initial + self.borrowed).min(*spare);
         *spare -= growth;
         self.borrowed += growth;
         self.size += growth;
         self.step += growth / 2;
         growth
+    }
+
+    /// Lets the window of a distant client follow its reader, which has taken `length` bytes. Returns the change.
+    pub fn follow(&mut self, growth: &mut Growth, length: usize, round_trip: Duration) -> i64 {
+        let change = growth.follow(length, self.size, round_trip);
+        self.resize(change);
+        change
+    }
+
+    /// The next update has that much more credit, or less.
+    pub fn resize(&mut self, change: i64) {
+        self.size = u32::try_from(i64::from(self.size) + change).unwrap_or(0);
+        self.released += change;
     }
 
     pub fn held(&self) -> usize {
@@ -93,7 +112,7 @@ impl ReceiveWindow {
     /// Returns `false` if the client exceeds its window.
     pub fn receive(&mut self, length: usize) -> bool {
         self.held += length;
-        self.held + self.released <= self.size as usize
+        self.held as i64 + self.released <= self.size.into()
     }
 
     /// Reduces the window permanently.
@@ -106,8 +125,8 @@ impl ReceiveWindow {
     pub fn release(&mut self, length: usize) -> Option<u32> {
         let length = length.min(self.held);
         self.held -= length;
-        self.released += length;
-        if self.released < self.step as usize {
+        self.released += length as i64;
+        if self.released < self.step.into() {
             return None;
         }
         u32::try_from(std::mem::take(&mut self.released)).ok()

@@ -40,6 +40,7 @@ pub fn apply(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Resul
         return Err(Violation::protocol("SETTINGS with a stream ID"));
     }
     if head.has(frame::ACK) {
+        state.path.answered();
         return if payload.is_empty() {
             Ok(())
         } else {

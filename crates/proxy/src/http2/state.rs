@@ -13,6 +13,7 @@ use portcullis_net::buffers;
 use portcullis_net::connections::HoldsMemory;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::turns::Priority;
+use portcullis_net::windows::Path;
 use slab::Slab;
 
 pub use self::sending::MAX_QUEUED;
@@ -42,6 +43,8 @@ pub struct Http2State {
     pub receive_window: ReceiveWindow,
     /// `spare` is the part that no stream has borrowed.
     windows: Windows,
+    /// Measured by the acknowledgement of SETTINGS.
+    pub path: Path,
     pub scheduler: Scheduler,
     pub delivery: Delivery,
     pub streams: Slab<Stream>,
@@ -73,6 +76,7 @@ impl Http2State {
             send_window: SendWindow::default(),
             receive_window: ReceiveWindow::new(config.connection_window(), config.windows.largest),
             windows: config.windows,
+            path: Path::asked(),
             scheduler: Scheduler::default(),
             delivery: Delivery::default(),
             streams: Slab::new(),
@@ -313,9 +317,14 @@ impl Http2State {
     pub fn release(&mut self, key: usize, length: usize) {
         if let Some(stream) = self.streams.get_mut(key) {
             stream.request_bytes = stream.request_bytes.saturating_add(length);
+            let is_read = stream.takes_data() && stream.discard.is_none();
+            if let Some(round_trip) = self.path.distance().filter(|_| is_read) {
+                let growth = stream.growth.get_or_insert_default();
+                self.receive_window.resize(stream.receive_window.follow(growth, length, round_trip));
+            }
             let update = stream.receive_window.release(length);
             if let Some(mut update) = update.filter(|_| stream.takes_data()) {
-                if stream.discard.is_none() && !buffers::are_small() {
+                if is_read && !buffers::are_small() {
                     update += stream.receive_window.grow(self.windows.largest, &mut self.windows.spare);
                 }
                 stream.credit_position = self.delivery.queued;
@@ -338,6 +347,10 @@ impl Http2State {
     pub fn discard(&mut self, key: usize, limit: usize) {
         if let Some(stream) = self.streams.get_mut(key) {
             stream.discard = Some(limit);
+            if let Some(growth) = stream.growth.take() {
+                stream.receive_window.resize(-i64::from(growth.bytes()));
+                self.receive_window.resize(-i64::from(growth.bytes()));
+            }
             let waiting = std::mem::take(&mut stream.inbox).len();
             self.release(key, waiting);
         }

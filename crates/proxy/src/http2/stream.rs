@@ -5,6 +5,7 @@ use std::task::{Context, Waker};
 use http::HeaderMap;
 use portcullis_net::connections::{BLOCKED, OPEN};
 use portcullis_net::turns::Place;
+use portcullis_net::windows::Growth;
 
 use super::flow::{ReceiveWindow, SendWindow};
 use super::frame::ErrorCode;
@@ -20,6 +21,8 @@ pub struct Stream {
     /// Size of the header fields, and of the data that was read.
     pub request_bytes: usize,
     pub receive_window: ReceiveWindow,
+    /// The part of it that the distance of the client needs.
+    pub growth: Option<Box<Growth>>,
     pub send_window: SendWindow,
     /// The client (`received`) or the server (`sent`) has ended the stream.
     pub received: bool,
@@ -56,6 +59,7 @@ impl Stream {
             left,
             request_bytes: 0,
             receive_window,
+            growth: None,
             send_window,
             received,
             sent: false,

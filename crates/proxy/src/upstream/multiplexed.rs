@@ -7,6 +7,7 @@ pub mod connection;
 mod cork;
 mod frames;
 pub mod lease;
+mod receiving;
 #[cfg(test)]
 mod tests;
 pub mod windows;

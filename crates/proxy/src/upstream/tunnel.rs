@@ -143,7 +143,8 @@ impl AsyncRead for BackendTunnel {
         buffer.put_slice(self.data.get(..length).unwrap_or_default());
         self.data.advance(length);
         // Fails only if the stream has ended, which the next read shows.
-        let _ = self.receive.flow_control().release_capacity(length);
+        let Self { lease, receive, .. } = &mut *self;
+        let _ = lease.release(receive, length);
         Poll::Ready(Ok(()))
     }
 }

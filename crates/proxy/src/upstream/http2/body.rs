@@ -110,7 +110,7 @@ impl<B: UploadBody> Http2ResponseBody<B> {
     fn deliver(&mut self, data: Bytes) -> Result<Frame<Bytes>, h2::Error> {
         self.left = self.left.map(|left| left.saturating_sub(data.len() as u64));
         // A caller that polls again has room for this data.
-        self.receive.flow_control().release_capacity(data.len())?;
+        self.exchange.lease.release(&mut self.receive, data.len())?;
         Ok(Frame::data(data))
     }
 

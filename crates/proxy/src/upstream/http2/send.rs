@@ -27,7 +27,7 @@ pub async fn send<B: UploadBody>(
     patience: &Patience<'_>,
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
     let request = request_for(head, scheme, &body).ok_or(FailureReason::ClientHost)?;
-    let (expect, is_reused) = (request.headers().contains_key(EXPECT), lease.is_reused);
+    let (expect, is_reused) = (request.headers().contains_key(EXPECT), lease.is_reused());
     let (mut response, stream) =
         lease.open(request).map_err(|error| explain(error).retry(Retry::Safe).on_connection(is_reused))?;
     let deadlines = lease.connection.deadlines();

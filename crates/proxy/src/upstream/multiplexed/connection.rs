@@ -17,6 +17,7 @@ use portcullis_settings::dialect::Lifetime;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::cork::{Cork, Traffic};
+use super::receiving::ReceiveWindows;
 use super::windows::{SendWindows, UploadSize};
 
 /// Upper bound for the stream limit of the backend.
@@ -81,7 +82,7 @@ impl SharedConnection {
         window: u32,
         deadlines: &Deadlines,
     ) -> Result<Rc<Self>, h2::Error> {
-        let traffic = Rc::new(Traffic::new(deadlines.clone()));
+        let traffic = Rc::new(Traffic::new(window, deadlines.clone()));
         let cork = Cork::new(stream, traffic.clone());
         let (sender, mut connection) = builder(window).handshake(cork.clone()).await?;
         poll_fn(|cx| match poll(&mut connection, &cork, cx) {
@@ -97,7 +98,7 @@ impl SharedConnection {
             is_overdue: Cell::new(false),
             probe: Cell::new(probe),
         });
-        tokio::task::spawn_local(drive(connection, cork, activity.clone(), traffic.clone()));
+        tokio::task::spawn_local(drive(connection, cork, window, activity.clone(), traffic.clone()));
         let sender = RefCell::new(sender);
         let (last_used, streams, unresponsive) = (Cell::new(now), Cell::new(0), Cell::new(None));
         Ok(Rc::new(Self { sender, activity, traffic, last_used, opened: now, streams, unresponsive }))
@@ -120,6 +121,10 @@ impl SharedConnection {
         self.traffic.windows.borrow_mut()
     }
 
+    pub(super) fn receiving(&self) -> RefMut<'_, ReceiveWindows> {
+        self.traffic.receiving.borrow_mut()
+    }
+
     /// SETTINGS_MAX_HEADER_LIST_SIZE of the peer.
     pub fn max_header_list(&self) -> usize {
         self.windows().max_header_list as usize
@@ -138,7 +143,8 @@ impl SharedConnection {
 
     /// Whether a stream is available, would not have to wait, and the backend responds.
     pub fn has_room(&self, upload: UploadSize) -> bool {
-        if self.unresponsive.get() == Some(self.activity.last_received.get()) {
+        if self.unresponsive.get() == Some(self.activity.last_received.get()) || self.receiving().is_growing()
+        {
             return false;
         }
         let allowed = self.sender.borrow().current_max_send_streams();
@@ -150,10 +156,10 @@ impl SharedConnection {
         (self.activity.open.get() == 0).then(|| now.since(self.last_used.get()))
     }
 
-    /// Counts a stream as open. Returns whether there was one before.
-    pub(super) fn enter(&self) -> bool {
+    /// Counts a stream as open. Returns how many there were before.
+    pub(super) fn enter(&self) -> u32 {
         self.activity.open.set(self.activity.open.get() + 1);
-        self.streams.replace(self.streams.get().saturating_add(1)) > 0
+        self.streams.replace(self.streams.get().wrapping_add(1))
     }
 
     pub(super) fn leave(&self) {
@@ -182,13 +188,17 @@ impl SharedConnection {
     }
 }
 
+/// Sufficient for all streams, so that clients that do not read cannot block the others.
+fn connection_window(window: u32) -> u32 {
+    MAX_STREAMS as u32 * window
+}
+
 fn builder(window: u32) -> Builder {
     let mut builder = Builder::new();
     builder
         .enable_push(false)
         .initial_window_size(window)
-        // Sufficient for all streams, so that clients that do not read cannot block the others.
-        .initial_connection_window_size(MAX_STREAMS as u32 * window)
+        .initial_connection_window_size(connection_window(window))
         // Until the SETTINGS frame of the backend arrives.
         .initial_max_send_streams(0)
         .max_header_list_size(MAX_HEADER_LIST)
@@ -213,6 +223,7 @@ fn poll<S: AsyncRead + AsyncWrite + Unpin>(
 async fn drive<S: AsyncRead + AsyncWrite + Unpin>(
     mut connection: Connection<Cork<S>>,
     cork: Cork<S>,
+    window: u32,
     activity: Rc<Activity>,
     traffic: Rc<Traffic>,
 ) {
@@ -221,7 +232,14 @@ async fn drive<S: AsyncRead + AsyncWrite + Unpin>(
     let mut watch = PingTimer { pings, pinged: false, last: None, activity, traffic, deadline };
     let ended = poll_fn(|cx| match poll(&mut connection, &cork, cx) {
         Poll::Ready(ended) => Poll::Ready(Some(ended)),
-        Poll::Pending => watch.poll_timeout(cx).map(|()| None),
+        Poll::Pending => {
+            let announce = |size, growth| {
+                connection.set_target_window_size(connection_window(window) + growth);
+                connection.set_initial_window_size(size).is_ok()
+            };
+            watch.traffic.receiving.borrow_mut().update(cx, watch.activity.open.get(), announce);
+            watch.poll_timeout(cx).map(|()| None)
+        }
     });
     match ended.await {
         Some(Ok(())) => {}

@@ -11,7 +11,8 @@ use bytes::{Buf, BytesMut};
 use portcullis_net::deadlines::Deadlines;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::frames::FrameScanner;
+use super::frames::{FlowEvent, FrameScanner};
+use super::receiving::ReceiveWindows;
 use super::windows::SendWindows;
 use crate::upstream::spare;
 
@@ -23,6 +24,7 @@ const CAPACITY: usize = FULL + (17 << 10);
 /// State of a connection that the h2 crate does not expose.
 pub struct Traffic {
     pub windows: RefCell<SendWindows>,
+    pub receiving: RefCell<ReceiveWindows>,
     /// The socket accepts no more data.
     pub is_blocked: Cell<bool>,
     /// The peer has sent data, or made room in the socket, since this was last reset.
@@ -42,9 +44,11 @@ struct Corked<S> {
 }
 
 impl Traffic {
-    pub fn new(deadlines: Deadlines) -> Self {
+    /// `window` is that of a stream, for the data of the peer.
+    pub fn new(window: u32, deadlines: Deadlines) -> Self {
         Self {
             windows: RefCell::default(),
+            receiving: RefCell::new(ReceiveWindows::new(window)),
             is_blocked: Cell::new(false),
             has_moved: Cell::new(false),
             deadlines,
@@ -102,7 +106,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Cork<S> {
         let before = buffer.filled().len();
         ready!(Pin::new(stream).poll_read(cx, buffer))?;
         let read = buffer.filled().get(before..).unwrap_or_default();
-        received.scan(read, |event| traffic.windows.borrow_mut().received(event));
+        received.scan(read, |event| match event {
+            FlowEvent::SettingsAcknowledged => traffic.receiving.borrow_mut().path.answered(),
+            event => traffic.windows.borrow_mut().received(event),
+        });
         traffic.has_moved.set(true);
         Poll::Ready(Ok(()))
     }

@@ -4,6 +4,7 @@
 const DATA: u8 = 0;
 const SETTINGS: u8 = 4;
 const WINDOW_UPDATE: u8 = 8;
+const ACK: u8 = 1;
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 const MAX_HEADER_LIST_SIZE: [u8; 2] = [0, 6];
 
@@ -18,6 +19,7 @@ pub enum FlowEvent {
     WindowUpdate { stream: u32, increment: u32 },
     InitialWindow(u32),
     MaxHeaderList(u32),
+    SettingsAcknowledged,
 }
 
 #[derive(Default)]
@@ -78,6 +80,7 @@ impl FrameScanner {
                 match (kind, length as usize) {
                     (WINDOW_UPDATE, INCREMENT) => return Field::Increment { stream },
                     (SETTINGS, left @ 1..) if left % SETTING == 0 => return Field::Setting { left },
+                    (SETTINGS, 0) if bytes[4] & ACK != 0 => report(FlowEvent::SettingsAcknowledged),
                     (DATA, 1..) => report(FlowEvent::Data { stream, length }),
                     _ => {}
                 }
@@ -122,6 +125,7 @@ mod tests {
         .concat();
         let expected = [
             FlowEvent::InitialWindow(65_536),
+            FlowEvent::SettingsAcknowledged,
             FlowEvent::Data { stream: 1, length: 300 },
             FlowEvent::WindowUpdate { stream: 3, increment: 256 },
         ];

@@ -4,9 +4,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use h2::SendStream;
 use h2::client::ResponseFuture;
+use h2::{RecvStream, SendStream};
 use http::Request;
+use portcullis_net::windows::Growth;
 
 use super::connection::SharedConnection;
 use super::windows::UploadSize;
@@ -18,13 +19,25 @@ pub struct Lease {
     size: UploadSize,
     /// ID of the stream, if it sends data.
     upload: Option<u32>,
-    /// The connection has carried a stream before, so the peer can close it at any time.
-    pub is_reused: bool,
+    /// Streams that the connection has carried before.
+    number: u32,
+    growth: Growth,
 }
 
 impl Lease {
     pub fn take(connection: Rc<SharedConnection>, size: UploadSize) -> Self {
-        Self { is_reused: connection.enter(), connection, size, upload: None }
+        Self { number: connection.enter(), connection, size, upload: None, growth: Growth::default() }
+    }
+
+    /// Whether the connection has carried a stream before, so that the peer can close it at any time.
+    pub fn is_reused(&self) -> bool {
+        self.number > 0
+    }
+
+    /// Returns the window of data that was read to the peer.
+    pub fn release(&mut self, stream: &mut RecvStream, length: usize) -> Result<(), h2::Error> {
+        self.connection.receiving().read(self.number, &mut self.growth, length);
+        stream.flow_control().release_capacity(length)
     }
 
     /// Starts the stream. After an error, nothing was sent.
@@ -74,6 +87,7 @@ impl Awaited for Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         self.cancel_upload();
+        self.connection.receiving().close(self.number);
         self.connection.leave();
     }
 }

@@ -1,3 +1,5 @@
+mod distance;
+
 use std::future::pending;
 
 use bytes::Bytes;

@@ -109,7 +109,7 @@ impl SendWindows {
             }
             FlowEvent::InitialWindow(size) => self.initial = size.into(),
             FlowEvent::MaxHeaderList(size) => self.max_header_list = size,
-            FlowEvent::Data { .. } => {}
+            FlowEvent::Data { .. } | FlowEvent::SettingsAcknowledged => {}
         }
     }
 
