@@ -20,6 +20,10 @@ const MAX_RECEIVE: usize = 128 << 10;
 const MAX_UNREAD: usize = 16 << 10;
 /// One read from a backend has up to 120 KiB, which then needs one write.
 const MAX_UNSENT: usize = 128 << 10;
+/// A client can read a record only when it has all of it, and TCP sends about 14 KB in its first round trip. So the
+/// first bytes of a connection are in short records.
+const FIRST_BYTES: usize = 16 << 10;
+const SHORT_RECORD: usize = 4 << 10;
 
 thread_local! {
     /// Not that of `net::scratch`, which callers use for the plaintext.
@@ -33,12 +37,14 @@ pub struct TlsStream<S = TcpStream> {
     is_new: bool,
     /// Bytes of records that the socket did not take.
     buffered: usize,
+    /// What is left of [`FIRST_BYTES`].
+    first_bytes: usize,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
     pub(super) fn new(socket: S, mut session: ServerConnection) -> Box<Self> {
         session.set_buffer_limit(Some(MAX_UNSENT));
-        Box::new(Self { socket, session, is_new: true, buffered: 0 })
+        Box::new(Self { socket, session, is_new: true, buffered: 0, first_bytes: FIRST_BYTES })
     }
 
     pub fn socket(&self) -> &S {
@@ -113,6 +119,27 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
         Ok(())
     }
 
+    #[cold]
+    fn encrypt_first(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        let mut taken = 0;
+        if slices.iter().map(|slice| slice.len()).sum::<usize>() <= SHORT_RECORD {
+            taken = self.session.writer().write_vectored(slices)?;
+        } else {
+            let mut first = Vec::with_capacity(self.first_bytes);
+            for slice in slices {
+                first.extend_from_slice(&slice[..slice.len().min(self.first_bytes - first.len())]);
+            }
+            while taken < first.len() {
+                match self.session.writer().write(&first[taken..first.len().min(taken + SHORT_RECORD)])? {
+                    0 => break,
+                    length => taken += length,
+                }
+            }
+        }
+        self.first_bytes = self.first_bytes.saturating_sub(taken);
+        Ok(taken)
+    }
+
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
             let failed = match self.session.write_tls(&mut SocketWriter { socket: &mut self.socket, cx }) {
@@ -166,7 +193,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<S> {
     ) -> Poll<io::Result<usize>> {
         self.session.set_buffer_limit(Some(2 * buffers::read_size(MAX_UNSENT / 2)));
         loop {
-            let taken = self.session.writer().write_vectored(slices)?;
+            let taken = match self.first_bytes {
+                0 => self.session.writer().write_vectored(slices)?,
+                _ => self.encrypt_first(slices)?,
+            };
             let is_full = taken == 0 && self.session.wants_write();
             let sent = self.poll_send(cx)?;
             if !is_full {

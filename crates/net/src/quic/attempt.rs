@@ -2,13 +2,19 @@
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
+use quinn_proto::congestion::CubicConfig;
 use quinn_proto::{ConnectionError, Incoming, TransportConfig};
 
 use super::connection::QuicConnection;
 use super::limits::TransportLimits;
 use super::router::Router;
+
+/// The first congestion window, in bytes: 32 packets, as in Chrome and quic-go. With the 10 of RFC 9002, a page takes two
+/// more round trips.
+const INITIAL_WINDOW: u64 = 32 * 1200;
 
 /// Without an answer, the client repeats its packet.
 pub struct Attempt {
@@ -53,12 +59,15 @@ impl Attempt {
     /// The packet is invalid or too old, or TLS refuses the ClientHello.
     pub fn accept(mut self, limits: &TransportLimits) -> Result<QuicConnection, ConnectionError> {
         let incoming = self.incoming.take().ok_or(ConnectionError::LocallyClosed)?;
+        let mut congestion = CubicConfig::default();
+        congestion.initial_window(INITIAL_WINDOW);
         let mut transport = TransportConfig::default();
         transport
             .max_concurrent_bidi_streams(limits.bidirectional_streams.into())
             .max_concurrent_uni_streams(limits.unidirectional_streams.into())
             .stream_receive_window(limits.stream_window.into())
             .receive_window(limits.connection_window.into())
+            .congestion_controller_factory(Arc::new(congestion))
             .max_idle_timeout(limits.idle_timeout.try_into().ok())
             .datagram_receive_buffer_size(None);
         let (router, mut config) = (&self.router, self.router.config.clone());

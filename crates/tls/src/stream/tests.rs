@@ -148,12 +148,32 @@ fn a_forged_record_gets_an_alert() {
 fn output_is_bounded_while_the_client_does_not_read() {
     let (mut stream, data) = (connect(&TLS13, b"", usize::MAX), vec![1; 1 << 20]);
     stream.socket.segment = 0;
-    let taken = done(stream.write(&data)).unwrap();
-    assert!(taken <= MAX_UNSENT);
-    assert!(stream.write(&data).now_or_never().is_none());
+    let mut taken = 0;
+    while let Some(written) = stream.write(&data[taken..]).now_or_never() {
+        taken += written.unwrap();
+        assert!(taken <= MAX_UNSENT);
+    }
     stream.socket.segment = usize::MAX;
     done(stream.write_all(&data[taken..])).unwrap();
     assert_eq!(stream.socket.delivered, data);
+}
+
+#[test]
+fn only_the_first_records_are_short() {
+    let mut stream = connect(&TLS13, b"", usize::MAX);
+    done(stream.flush()).unwrap();
+    stream.socket.segment = 0;
+    done(stream.write_all(&[1; 3 * FIRST_BYTES])).unwrap();
+    let mut records = Vec::new();
+    while stream.session.write_tls(&mut records).unwrap() > 0 {}
+    let (mut rest, mut lengths) = (&records[..], Vec::new());
+    while let [_, _, _, high, low, after @ ..] = rest {
+        let length = usize::from(u16::from_be_bytes([*high, *low]));
+        // Without the content type and the tag.
+        lengths.push(length - 17);
+        rest = &after[length..];
+    }
+    assert_eq!(lengths, [4096, 4096, 4096, 4096, 16_384, 16_384]);
 }
 
 proptest! {
