@@ -6,7 +6,8 @@ target=${CARGO_TARGET_DIR:-$PWD/../target}
 tools=$target/tmp/clients/lint
 
 [ -d "$tools/python" ] || python3 -m venv "$tools/python"
-"$tools/python/bin/pip" install --quiet --disable-pip-version-check -r ../tests/clients/python/lint-requirements.txt
+"$tools/python/bin/pip" install --quiet --disable-pip-version-check \
+  -r ../tests/clients/python/requirements.txt -r ../tests/clients/python/lint-requirements.txt
 "$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 --exclude scale .
 "$tools/python/bin/ruff" format --no-cache --line-length 120 --exclude scale --check .
 "$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" --exclude ^scale/ .

@@ -77,9 +77,12 @@ def failures(results: Results) -> str:
     return "\n".join(["† Failures:", "", *lines]) if lines else "No operation failed."
 
 
+def markdown(results: Results) -> str:
+    return "\n".join(f"| {' | '.join(row)} |" for row in table(results))
+
+
 def render(results: Results) -> str:
-    rows = "\n".join(f"| {' | '.join(row)} |" for row in table(results))
-    return "\n\n".join([rows, textwrap.fill(method(results), 119), failures(results)])
+    return "\n\n".join([markdown(results), textwrap.fill(method(results), 119), failures(results)])
 
 
 if __name__ == "__main__":

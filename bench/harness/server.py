@@ -67,7 +67,7 @@ class Server:
     def probe(self, host: str) -> tuple[int, bytes | None] | None:
         """Status and certificate of a request on a new connection."""
         try:
-            with socket.create_connection(("127.0.0.1", self.target.port), timeout=10) as tcp:
+            with socket.create_connection((self.target.site.ip, self.target.port), timeout=10) as tcp:
                 tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
                 with TLS.wrap_socket(tcp, server_hostname=host) as tls, HTTPResponse(tls) as response:
                     leaf = tls.getpeercert(binary_form=True)

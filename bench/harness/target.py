@@ -28,6 +28,8 @@ class Site:
     endpoints: int = 1
     http3: bool = False
     access_log: bool = False  # in the default format, to standard output, which is a file
+    ip: str = "127.0.0.1"  # of the listener
+    certificate: Certificate | None = None  # of the only host, in place of a generated one
 
 
 class Target(ABC):
@@ -42,11 +44,13 @@ class Target(ABC):
         self.workers = workers
         self.folder = folder
         self.port, self.admin_port = system.free_ports(2)
-        self.address = f"127.0.0.1:{self.port}"
+        self.address = f"{site.ip}:{self.port}"
         self.backend_port = backend_port
         self.backend_ips = ENDPOINTS[: site.endpoints]
         self.endpoints = [f"{ip}:{backend_port}" for ip in self.backend_ips]
-        self.certificates = list(certificates.generate(site.hosts, site.rsa))
+        self.certificates = (
+            [site.certificate] if site.certificate else list(certificates.generate(site.hosts, site.rsa))
+        )
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
 

@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Checks format, types and lints of the client programs, of bench/instructions and of e2e/gatewayapi. The linters are
-# installed below target.
+# Checks format, types and lints of the client programs, of the Go code in bench and of e2e/gatewayapi. The linters
+# are installed below target.
 set -euo pipefail
 cd "$(dirname "$0")"
 tools="${CARGO_TARGET_DIR:-$PWD/../../target}/tmp/clients/lint"
 mkdir -p "$tools"
 
-unformatted=$(gofmt -l go ../../bench/{instructions,soak} ../../e2e/gatewayapi)
+unformatted=$(gofmt -l go ../../bench/{distance,instructions,soak} ../../e2e/gatewayapi)
 [ -z "$unformatted" ] || { echo "run gofmt -w on: $unformatted" >&2; exit 1; }
 (cd go && go vet ./...)
+(cd ../../bench/distance && go vet .)
 (cd ../../bench/instructions && go vet .)
 (cd ../../bench/soak && go vet .)
 

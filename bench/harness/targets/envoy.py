@@ -54,7 +54,7 @@ class Envoy(Target):
 
     def tcp_listener(self) -> Message:
         return {
-            "address": address("127.0.0.1", self.port),
+            "address": address(self.site.ip, self.port),
             "listener_filters": [extension("filters.listener.tls_inspector.v3.TlsInspector")],
             "filter_chains": [
                 {"filter_chain_match": {"server_names": [certificate.host]}, **self.filter_chain(certificate)}
@@ -85,7 +85,7 @@ class Envoy(Target):
         tls = {"common_tls_context": {"tls_certificates": [key_pair(self.certificates[0])]}}
         transport = extension("transport_sockets.quic.v3.QuicDownstreamTransport", downstream_tls_context=tls)
         return {
-            "address": address("127.0.0.1", self.port, "UDP"),
+            "address": address(self.site.ip, self.port, "UDP"),
             "udp_listener_config": {"quic_options": {}, "downstream_socket_config": {"prefer_gro": True}},
             "filter_chains": [{"filters": [connection_manager("HTTP3")], "transport_socket": transport}],
         }

@@ -51,6 +51,7 @@ http {{
   ssl_session_cache shared:SSL:10m;
   quic_gso on;
   client_body_buffer_size 64k;
+  client_max_body_size 16m;
   proxy_request_buffering off;
   proxy_buffers 4 64k;
   proxy_max_temp_file_size 0;

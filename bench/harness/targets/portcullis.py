@@ -24,7 +24,7 @@ class Portcullis(Target):
         settings = {
             "manifests": str(self.folder / "manifests"),
             "state-dir": str(self.folder / "state"),
-            "bind-address": "127.0.0.1",
+            "bind-address": self.site.ip,
             "http-port": 0,
             "https-port": self.port,
             "admin-port": self.admin_port,
@@ -33,6 +33,8 @@ class Portcullis(Target):
             "access-log": self.site.access_log,
             "max-connections": MAX_CONNECTIONS,
             "keep-alive": "5m",
+            "proxy-body-size": "16m",
+            "worker-shutdown-timeout": "5s",  # A client of distance.py can vanish with its path.
             "enable-ssl-passthrough": self.site.backend == "tls",
         }
         if self.site.http3:

@@ -27,6 +27,9 @@ pub fn menu() -> Menu {
     let inputs = Plan::requiring(&[PYTHON, OPENSSL])
         .then(build.clone())
         .step(Step::new("bench/inputs.py").env("BENCH_PORTCULLIS", &program));
+    let distance = Plan::requiring(&[ROOT, PYTHON, GO, IP, OPENSSL])
+        .then(build.clone())
+        .step(Step::new("bench/distance.py").env("BENCH_PORTCULLIS", &program));
     let soak = Step::new("bench/soak/run.sh").args(&[&program]);
     let soak = Plan::requiring(&[GO, IP]).then(build.clone()).step(soak);
     let peers = Plan::requiring(&[ROOT, APT, MICROMAMBA]).line("bench/setup.sh peers");
@@ -40,6 +43,7 @@ pub fn menu() -> Menu {
         )
         .choice("install-peers", "install those servers", peers)
         .open_choice("report", "the table of an earlier comparison", python.clone().line("bench/report.py"))
+        .open_choice("distance", "waiting times at a round trip of 100 ms, beside other servers", distance)
         .open_choice("growth", "costs with up to 100,000 hosts", harness("bench/growth.py"))
         .open_choice("inputs", "time and memory for each kind of input, at several sizes", inputs)
         .choice("instructions", "instructions per request and handshake, with limits", instructions())

@@ -1,0 +1,15 @@
+module portcullis/distance
+
+go 1.26.0
+
+require (
+	github.com/quic-go/quic-go v0.67.0
+	golang.org/x/sys v0.51.0
+)
+
+require (
+	github.com/quic-go/qpack v0.6.0 // indirect
+	golang.org/x/crypto v0.61.0 // indirect
+	golang.org/x/net v0.65.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
+)
