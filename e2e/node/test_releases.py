@@ -36,12 +36,15 @@ class Releases(Case):
             with replacing(release.selection):
                 release.upgrade({"controller.podLabels.revision": "second"})
                 self.assert_webhook_answers("after an upgrade that replaces the pods")
+            with replacing(release.selection):
+                release.upgrade({"controller.electionID": "other-leader"})
+                self.assert_webhook_answers("with another electionID")
         report(f"{len(load.requests())} requests")
 
         release.uninstall()
         eventually("the pods to be deleted", lambda: not get("pods -n portcullis")["items"])
         documented = {"Secret portcullis/portcullis-admission", "Lease portcullis/portcullis-leader"}
-        self.assert_only_remain(before, documented)
+        self.assert_only_remain(before, documented | {it.replace("/portcullis-", "/other-") for it in documented})
 
     def test_upgrade_from_the_old_chart_and_back_under_load(self) -> None:
         release = self.new_release("upgraded")

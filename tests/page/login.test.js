@@ -97,7 +97,10 @@ configure({ "oidc-allow": `email_domain = example.com, groups = ${GROUPS[99]}`, 
 await Promise.all(replicas.map((replica) => replica.start()));
 
 // The pages of the provider name a font on the internet, so no other names resolve.
-const browser = await launch("--host-resolver-rules=MAP *localhost 127.0.0.1, MAP * ~NOTFOUND", "--ignore-certificate-errors");
+const browser = await launch(
+  "--host-resolver-rules=MAP *localhost 127.0.0.1, MAP * ~NOTFOUND",
+  "--ignore-certificate-errors",
+);
 const context = await browser.newContext({ ignoreHTTPSErrors: true });
 context.setDefaultTimeout(PATIENCE_MS);
 const tabs = [await context.newPage(), await context.newPage()];
@@ -196,7 +199,11 @@ test("two tabs keep their session over both replicas, until the provider disable
   const statuses = () => {
     current = replicas[1 - replicas.indexOf(current)];
     connections.forEach((socket) => socket.destroy());
-    const status = (/** @type {string} */ path) => fetch(path).then((response) => response.status, () => 0);
+    const status = (/** @type {string} */ path) =>
+      fetch(path).then(
+        (response) => response.status,
+        () => 0,
+      );
     return Promise.all(tabs.map((tab, number) => tab.evaluate(status, `/api/${number}`)));
   };
   await eventually("three renewals", async () => {

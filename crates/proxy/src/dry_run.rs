@@ -44,7 +44,7 @@ pub struct Arrival<'a> {
 pub enum DryRun {
     HandshakeRejected(HandshakeError),
     /// Without a certificate, the gateway does not terminate TLS.
-    Routed(Option<Arc<Certificate>>, Routing),
+    Routed(Option<Arc<Certificate>>, Box<Routing>),
 }
 
 /// # Errors
@@ -87,7 +87,7 @@ fn accept(
         connection.only_redirects = only_redirects;
         connection.dry_run(request.into())
     };
-    let Some(name) = server_name else { return Ok(DryRun::Routed(None, route(None))) };
+    let Some(name) = server_name else { return Ok(DryRun::Routed(None, route(None).into())) };
     let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
         Some(passed) => Ok(HelloAction::Passthrough(passed)),
         None => {
@@ -97,14 +97,14 @@ fn accept(
     Ok(match answer.ok_or_else(|| io::Error::other("the host is not a valid TLS server name"))? {
         Err(error) => DryRun::HandshakeRejected(error),
         Ok(HelloAction::Challenge(_)) => DryRun::HandshakeRejected(HandshakeError::NoRoute),
-        Ok(HelloAction::Passthrough(passed)) => DryRun::Routed(None, relay(pipeline, &passed, client)),
+        Ok(HelloAction::Passthrough(passed)) => DryRun::Routed(None, relay(pipeline, &passed, client).into()),
         Ok(HelloAction::Handshake(decision)) => {
             let certificate = Some(decision.identity.certificate.clone());
             let listener = snapshot.listener(site, server_name);
             let listener = listener.filter(|listener| listener.mode == ListenerMode::TlsTerminate);
             match listener.and_then(|listener| listener.backend(server_name)) {
-                Some(passed) => DryRun::Routed(certificate, relay(pipeline, &passed, client)),
-                None => DryRun::Routed(certificate, route(Some(decision.identity))),
+                Some(passed) => DryRun::Routed(certificate, relay(pipeline, &passed, client).into()),
+                None => DryRun::Routed(certificate, route(Some(decision.identity)).into()),
             }
         }
     })
