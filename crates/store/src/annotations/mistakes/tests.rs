@@ -18,7 +18,11 @@ fn reasons(annotations: &[(&str, &str)]) -> Vec<&'static str> {
 }
 
 fn closes(key: &str) -> bool {
-    let read = read_all(&[(key, "x")]);
+    closes_with(key, "x")
+}
+
+fn closes_with(key: &str, value: &str) -> bool {
+    let read = read_all(&[(key, value)]);
     let is_closed = read.stated.route.refusal.is_some();
     assert_eq!(read.diagnostics.iter().any(|it| it.severity == Severity::Error), is_closed, "{key}");
     is_closed
@@ -51,9 +55,12 @@ fn is_own_rule(name: &str) -> bool {
 
 #[test]
 fn any_slip_in_an_annotation_for_tokens_keys_or_logins_closes_the_routes() {
-    for key in rows().filter(|row| is_own_rule(row.name)).flat_map(|row| keys(row.name)) {
-        let open: Vec<_> = slips(&key).filter(|slip| !closes(slip)).collect();
-        assert_eq!(open, [""; 0], "{key}");
+    for row in rows().filter(|row| is_own_rule(row.name)) {
+        for key in keys(row.name) {
+            // A slip can be another annotation, which then does not accept the value.
+            let open: Vec<_> = slips(&key).filter(|slip| !closes_with(slip, row.example)).collect();
+            assert_eq!(open, [""; 0], "{key}");
+        }
     }
     for key in [
         "jwt-issuer",
