@@ -42,15 +42,15 @@ pub async fn verify_for(
     token: &str,
     audiences: &Audiences,
 ) -> Result<Verified, VerifyError> {
+    let parsed = Token::parse(token)?;
     let published = match provider.keys {
         KeySource::Discovery if vendors::is_alias(&provider.issuer) => {
-            Token::parse(token)?;
             Some(metadata(pipeline, provider).await.ok_or(VerifyError::Unavailable)?)
         }
         _ => None,
     };
     let issuer = published.as_ref().map_or(&*provider.issuer, |it| &it.issuer);
-    let iss = Token::parse(token)?.spelling_of(issuer).ok_or(TokenError::Issuer)?.to_owned();
+    let iss = parsed.spelling_of(issuer).ok_or(TokenError::Issuer)?.to_owned();
     verify(pipeline, provider, token, Expected::strict(&iss, audiences)).await
 }
 
