@@ -87,8 +87,12 @@ impl Derived {
         *policy = changed.clone();
     }
 
-    /// One snippet that runs all `snippets` in order.
-    pub fn joined(&self, snippets: impl Iterator<Item = Arc<Snippet>>) -> Option<Arc<Snippet>> {
+    /// One snippet that runs all `snippets` in order. `finish` must be the same for the same snippets.
+    pub fn joined(
+        &self,
+        snippets: impl Iterator<Item = Arc<Snippet>>,
+        finish: impl FnOnce(&mut Snippet),
+    ) -> Option<Arc<Snippet>> {
         let snippets: Vec<_> = snippets.collect();
         let (first, rest) = snippets.split_first()?;
         if rest.is_empty() {
@@ -98,6 +102,7 @@ impl Derived {
         let joined = known.entry(snippets.iter().map(Identity::of).collect()).or_insert_with(|| {
             let mut all = Snippet::clone(first);
             rest.iter().for_each(|next| all.extend(next));
+            finish(&mut all);
             all.into()
         });
         Some(joined.clone())

@@ -211,7 +211,7 @@ impl HostWide {
         if guest.has_tls && policy.redirect == HttpsRedirect::IfTls {
             derived.change(policy, Change::RedirectToHttps, |policy| policy.redirect = HttpsRedirect::Always);
         }
-        if let Some(snippet) = derived.joined(guest.snippets.iter().cloned()) {
+        if let Some(snippet) = derived.joined(guest.snippets.iter().cloned(), |_| ()) {
             let change =
                 Change::GuestSnippet(Identity::of(&snippet), self.snippet.as_ref().map(Identity::of));
             derived.change(policy, change, |policy| {

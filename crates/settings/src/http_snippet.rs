@@ -74,14 +74,22 @@ impl Settings {
         let (definitions, refused) = read_definitions(&directives, snippets);
         problems
             .extend(refused.iter().take(100).map(|(name, why)| format!("the definition of `{name}`: {why}")));
+        problems.extend(definitions.dependent().map(|(name, inputs)| {
+            format!("`${name}`, except in an Ingress whose snippets assign `${}`", inputs.join("` and `$"))
+        }));
         let mut treatments: Vec<_> =
             problems.into_iter().map(|why| Treatment::Unsupported(why.into())).collect();
 
         let http = &mut self.http_snippet;
         http.definitions = (!is_empty).then(|| definitions.into());
-        let origin = Origin::Setting { dispensable: |_| false, variables: http.variables() };
+        let origin =
+            Origin::Setting { dispensable: |name| name == "error_page", variables: http.variables() };
         http.inherited = match Snippet::parse(&inherited, Context::Server, origin) {
-            Ok(snippet) if snippet.zones.iter().all(|zone| http.has_zone(zone)) => inherited,
+            Ok(snippet) if snippet.zones.iter().all(|zone| http.has_zone(zone)) => {
+                let why = "`error_page` must name a URL or a named location";
+                treatments.extend(snippet.left_out.iter().map(|_| Treatment::Unsupported(why.into())));
+                inherited
+            }
             _ => {
                 treatments
                     .push(Treatment::Unenforced("`limit_req` is invalid, or its zone is not defined".into()));

@@ -9,6 +9,7 @@ use super::Settings;
 use super::http_snippet::HttpSnippet;
 use super::ingress_nginx::is_harmless;
 use super::value::{Invalid, Raw, Unit, Value};
+use crate::snippets::definitions::Definitions;
 use crate::snippets::request_text::variable_names;
 use crate::snippets::{Context, Origin, Snippet};
 
@@ -21,6 +22,8 @@ pub struct SettingSnippet<const FOR_SERVERS: bool> {
     defined: Vec<Box<str>>,
     /// The directives of `http-snippet` that precede it.
     inherited: String,
+    /// The named locations of its `error_page` that only an Ingress can have.
+    foreign_pages: Vec<String>,
 }
 
 impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
@@ -39,17 +42,17 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
             expected: format!("a snippet that can be applied: {error}"),
         };
         let origin = Origin::Setting { dispensable: is_harmless, variables };
-        let snippet = Snippet::parse(&format!("{inherited}{written}"), context, origin)
+        let mut snippet = Snippet::parse(&format!("{inherited}{written}"), context, origin)
             .map_err(|error| invalid(&error))?;
-        if let Some(name) =
-            snippet.missing_pages().find(|name| server.is_none_or(|it| it.page(name).is_none()))
-        {
-            return Err(invalid(&format!("server-snippet has no location {name} that ends with `return`")));
-        }
+        let of_http = Snippet::parse(&inherited, context, origin).unwrap_or_default();
+        replace_inherited(&mut snippet.rates.rules, of_http.rates.rules.len());
+        replace_inherited(&mut snippet.error_rules, of_http.error_rules.len());
+        let missing = snippet.missing_pages().filter(|name| server.is_none_or(|it| it.page(name).is_none()));
+        let foreign_pages = missing.map(str::to_owned).collect();
         if let Some(zone) = snippet.zones.iter().find(|zone| !http.has_zone(zone)) {
             return Err(invalid(&format!("http-snippet does not define the zone {zone:?}")));
         }
-        Ok(Self { written, parsed: Some(snippet.into()), defined, inherited })
+        Ok(Self { written, parsed: Some(snippet.into()), defined, inherited, foreign_pages })
     }
 
     /// `None` if it is empty.
@@ -64,7 +67,20 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
         let directives = names
             .map(|names| format!("is applied without these directives, which are not supported: {names}"));
         let variables = (!snippet.gaps.listed.is_empty()).then(|| snippet.gaps.to_string());
-        directives.into_iter().chain(variables).collect()
+        let pages = self.foreign_pages.iter().map(|name| {
+            format!(
+                "has no location {name} that ends with `return`: `error_page` applies only on hosts whose \
+                 server-snippet has one"
+            )
+        });
+        directives.into_iter().chain(variables).chain(pages).collect()
+    }
+}
+
+/// As in nginx, the first `inherited` rules apply only if the block has no others.
+fn replace_inherited<T>(rules: &mut Vec<T>, inherited: usize) {
+    if rules.len() > inherited {
+        rules.drain(..inherited);
     }
 }
 
@@ -101,6 +117,16 @@ impl Settings {
             .chain(self.http_snippet.variables())
             .cloned()
             .collect()
+    }
+
+    /// The argument of [`Snippet::defer`].
+    pub fn deferring_variables(&self) -> Vec<Box<str>> {
+        if self.is_nginx() { self.snippet_variables() } else { Vec::new() }
+    }
+
+    /// The variables of `http-snippet` that an Ingress can read only if it assigns others, each with those.
+    pub fn dependent_variables(&self) -> impl Iterator<Item = (&str, &[Box<str>])> {
+        self.http_snippet.definitions().into_iter().flat_map(Definitions::dependent)
     }
 }
 

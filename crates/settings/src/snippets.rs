@@ -56,6 +56,8 @@ pub struct Snippet {
     pub statements: Vec<Statement>,
     /// The number of statements of earlier snippets, which also run for a request in one of `locations`.
     pub common_statements: usize,
+    /// The number of statements at the end that no `break` and no location skips. See [`Self::defer`].
+    pub deferred_statements: usize,
     pub access: AccessRules,
     pub method_rules: Vec<MethodRule>,
     pub headers: HeaderRules,
@@ -177,6 +179,7 @@ impl Snippet {
             self.common_statements = self.statements.len() + other.common_statements;
         }
         self.statements.extend(other.statements.iter().cloned());
+        self.deferred_statements = other.deferred_statements;
         self.access.extend(&other.access);
         self.method_rules.extend(other.method_rules.iter().cloned());
         self.headers.extend(&other.headers);
@@ -189,6 +192,25 @@ impl Snippet {
         self.proxy = other.proxy.within(self.proxy);
         self.media_type = other.media_type.clone().or(self.media_type.take());
         self.variables.extend(other.variables.iter().cloned());
+    }
+
+    /// For a snippet that extends `setting`. If the rest assigns one of the variables `shared`, the statements of
+    /// `setting` move to the end, where ingress-nginx has them. Otherwise they see the request before any rewrite.
+    pub fn defer(&mut self, setting: &Self, shared: &[Box<str>]) {
+        let is_shared = |name: &str| shared.iter().any(|it| it.eq_ignore_ascii_case(name));
+        let count = setting.statements.len().min(self.statements.len());
+        if self.variables.iter().skip(setting.variables.len()).any(|name| is_shared(name)) {
+            self.statements.rotate_left(count);
+            self.common_statements = self.common_statements.saturating_sub(count);
+            self.deferred_statements = count;
+        }
+    }
+
+    /// The statements for a request, and those that follow unless it has a response by then.
+    pub fn script(&self, is_in_location: bool) -> [&[Statement]; 2] {
+        let first = self.statements.len().saturating_sub(self.deferred_statements);
+        let (first, deferred) = self.statements.split_at(first);
+        [first.get(..self.common_statements).filter(|_| is_in_location).unwrap_or(first), deferred]
     }
 }
 

@@ -297,7 +297,7 @@ impl PathTarget {
             target.push_str(&ours.fill_with(captures, write_parameter).ok_or(RewriteError::TooLong)?);
             separator = '&';
         }
-        if let Some(query) = query {
+        if let Some(query) = query.filter(|it| spelling == Spelling::Canonical || !it.is_empty()) {
             target.push(separator);
             target.push_str(query);
         }

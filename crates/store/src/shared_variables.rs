@@ -37,6 +37,8 @@ type Names = BTreeSet<Box<str>>;
 #[derive(Default)]
 pub(crate) struct SharedVariables {
     of_settings: Names,
+    /// Definitions of the settings, each with the variables that a reader must have.
+    dependent: BTreeMap<Box<str>, Vec<Box<str>>>,
     forbids_snippets: bool,
     /// By namespace and name.
     readers: HashMap<Arc<str>, BTreeMap<Arc<str>, Reader>>,
@@ -93,8 +95,10 @@ impl Store {
     pub fn set_snippet_settings(&mut self, settings: &Settings) {
         let new = (lower_case(&settings.snippet_variables()).collect(), !settings.allow_snippet_annotations);
         let shared = &mut self.shared_variables;
-        if (&shared.of_settings, shared.forbids_snippets) != (&new.0, new.1) {
-            (shared.of_settings, shared.forbids_snippets) = new;
+        let dependent =
+            settings.dependent_variables().map(|(name, needs)| (name.into(), needs.into())).collect();
+        if (&shared.of_settings, shared.forbids_snippets, &shared.dependent) != (&new.0, new.1, &dependent) {
+            ((shared.of_settings, shared.forbids_snippets), shared.dependent) = (new, dependent);
             shared.stale.extend(shared.readers.keys().cloned());
         }
     }
@@ -182,7 +186,15 @@ impl Store {
         }
         let assigned =
             [&self.shared_variables.of_settings].into_iter().chain(of_hosts.iter().map(|it| &**it));
-        let named = foreign.names.iter().filter(|name| assigned.clone().any(|names| names.contains(*name)));
+        let is_assigned =
+            |name: &str| foreign.own.contains(name) || assigned.clone().any(|names| names.contains(name));
+        let is_defined = |name: &str| {
+            self.shared_variables
+                .dependent
+                .get(name)
+                .is_some_and(|needs| needs.iter().all(|it| is_assigned(it)))
+        };
+        let named = foreign.names.iter().filter(|name| is_assigned(name) || is_defined(name));
         // The other annotations keep the variables of the gateway that a snippet overrides.
         let is_own = |name: &str| {
             name.len() <= MAX_NAME && unknown_variables(&format!("${name}"), &[]).next().is_some()

@@ -104,6 +104,20 @@ fn a_limit_of_the_http_block_covers_all_hosts_and_no_dry_run_lifts_it() {
 }
 
 #[test]
+fn the_limit_of_a_location_replaces_that_of_its_server() {
+    let backend = Backend::echo();
+    let zones =
+        "limit_req_zone $host zone=strict:1m rate=1r/m; limit_req_zone $host zone=loose:1m rate=1r/m;";
+    let snippet = "limit_req zone=strict; location /assets { limit_req zone=loose burst=2 nodelay; \
+                   proxy_pass http://web.default.svc; }";
+    let gateway = serve(&backend, ingress("a", "server-snippet", snippet))
+        .setting(&format!("http-snippet: '{zones}'"))
+        .start();
+    let paths = ["/", "/", "/assets", "/assets", "/assets", "/assets"];
+    assert_eq!(paths.map(|path| answer(&gateway, "a.example", path, "").0), [200, 503, 200, 200, 200, 503]);
+}
+
+#[test]
 fn the_numbers_of_definitions_and_rules_are_limited() {
     let backend = Backend::echo();
     let maps: String = (1..=128).map(|number| format!("map $arg_a $v{number} {{ x 1; }} ")).collect();
@@ -124,5 +138,57 @@ fn the_numbers_of_definitions_and_rules_are_limited() {
         setup.setting(&format!("http-snippet: 'limit_req_zone $host zone=z:1m rate=9r/s; {maps}'")).start();
     for (number, (snippet, status)) in cases.iter().enumerate() {
         assert_eq!(answer(&gateway, &format!("case{number}.example"), "/", "").0, *status, "{snippet}");
+    }
+}
+
+#[test]
+fn a_definition_reads_the_variables_of_an_ingress_that_assigns_them() {
+    let backend = Backend::echo();
+    let guard = "if ($is_bad) { return 403; }";
+    let gateway = serve(&backend, ingress("own", "configuration-snippet", &format!("set $t $arg_t; {guard}")))
+        .ingress(&ingress("typo", "configuration-snippet", &format!("set $tt $arg_t; {guard}")))
+        .setting("http-snippet: 'map $copy $is_bad { a 0; } map $t $copy { ~(?<all>.+) $all; } map $copy $is_bad { a 1; }'")
+        .start();
+    let requests = [("own.example", "/?t=a"), ("own.example", "/?t=b"), ("typo.example", "/?t=b")];
+    assert_eq!(requests.map(|(host, path)| answer(&gateway, host, path, "").0), [403, 200, 503]);
+}
+
+#[test]
+fn a_snippet_of_the_settings_sees_what_an_ingress_assigns_and_is_never_skipped() {
+    let backend = Backend::echo();
+    let guard = "if ($is_bad) { return 403; }";
+    for (annotation, settings) in [
+        ("configuration-snippet", format!("server-snippet: 'set $t b;'\nlocation-snippet: '{guard}'")),
+        ("server-snippet", format!("server-snippet: 'if ($arg_x) {{ set $t b; }} {guard}'")),
+    ] {
+        let gateway =
+            serve(&backend, ingress("a", annotation, "if ($arg_gone) { return 410; } set $t $arg_t;"))
+                .ingress(&ingress("b", annotation, "set $t $arg_t; break;"))
+                .ingress(&ingress("c", annotation, "set $t $arg_t; rewrite ^ /new break;"))
+                .setting("controller-class: k8s.io/ingress-nginx")
+                .setting("http-snippet: 'map $t $is_bad { a 1; }'")
+                .setting(&settings)
+                .start();
+        for host in ["a.example", "b.example", "c.example"] {
+            let statuses = ["/?t=a", "/"].map(|path| answer(&gateway, host, path, "").0);
+            assert_eq!(statuses, [403, 200], "{annotation} {host}");
+        }
+        assert_eq!(answer(&gateway, "a.example", "/?t=a&gone=1", "").0, 410);
+    }
+}
+
+#[test]
+fn error_page_in_the_settings_closes_no_host() {
+    let backend = Backend::echo();
+    for key in ["http-snippet", "server-snippet", "location-snippet"] {
+        let page = "if ($arg_a) { return 403; } location @help { return 302 https://help.example/; }";
+        let gateway = serve(&backend, ingress("a", "server-snippet", page))
+            .ingress(&ingress("b", "configuration-snippet", "if ($arg_a) { return 403; }"))
+            .setting(&format!("{key}: 'error_page 403 = @help; error_page 404 /404.html;'"))
+            .start();
+        let statuses = |host| ["/", "/?a=1"].map(|path| answer(&gateway, host, path, "").0);
+        // The server responds before the location is entered.
+        let of_host = if key == "location-snippet" { 403 } else { 302 };
+        assert_eq!(["a.example", "b.example"].map(statuses), [[200, of_host], [200, 403]], "{key}");
     }
 }

@@ -114,3 +114,29 @@
     GET /
     GET /?a=1
     GET /page?b=1
+
+- name: limit_req of an inner block
+  ingresses:
+  - server-snippet: limit_req zone=clients;
+    configuration-snippet: limit_req_dry_run on;
+  requests: |
+    GET / | X-Client: inner
+    GET / | X-Client: inner
+
+- name: the headers of a named location
+  ingresses:
+  - server-snippet: |
+      add_header X-Level server always;
+      location @denied { default_type text/plain; return 403 "denied"; }
+      location @old { rewrite ^/old /new redirect; }
+    configuration-snippet: |
+      add_header X-Level route always;
+      more_set_headers "X-Route: 1";
+      error_page 418 = @denied;
+      error_page 410 = @old;
+      if ($arg_a) { return 418; }
+      if ($arg_b) { return 410; }
+  requests: |
+    GET /?a=1
+    GET /old?b=1
+    GET /other?b=1

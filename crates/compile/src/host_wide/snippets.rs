@@ -23,7 +23,10 @@ pub(crate) fn of_host(
             own.push(snippet.clone());
         }
     }
-    derived.joined(settings.server_snippet.snippet().into_iter().chain(own))
+    let setting = settings.server_snippet.snippet();
+    derived.joined(setting.iter().cloned().chain(own), |all| {
+        setting.iter().for_each(|setting| all.defer(setting, &settings.deferring_variables()))
+    })
 }
 
 /// The `server-snippet` of a set, if the settings allow it.

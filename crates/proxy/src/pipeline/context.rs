@@ -14,6 +14,7 @@ use portcullis_snapshot::hosts::Route;
 use portcullis_tokens::claims::Claims;
 
 use super::accel::Accel;
+use super::access::limits::Identities;
 use super::connection::ClientConnection;
 use super::receive::request::ClientRequest;
 use super::respond::compression::Coding;
@@ -93,6 +94,8 @@ pub struct LoginCookies {
 pub struct Filtering {
     /// The guards of the Gateway, once they have allowed the request.
     pub gateway: Option<Arc<Route>>,
+    /// What they have verified, for the limits of the route.
+    pub identities: Identities,
     pub renewed: Vec<RenewedCookies>,
     pub listener: Option<ListenerPass>,
     /// The request fields that those guards and the Services of the listener have set.
@@ -199,9 +202,7 @@ impl<'a> RequestContext<'a> {
             && scripted.is_none_or(|scripted| !scripted.has_own_body);
         let page_for = |route| ErrorPage::new(request, route, scripted, forwarding.is_some());
         self.error_page = matched.filter(|_| gets_page).and_then(page_for);
-        let replies = scripted
-            .filter(|_| gets_page)
-            .map(|it| error_rules::prepare(request, route, rules.as_deref(), it));
+        let replies = scripted.filter(|_| gets_page).map(|it| error_rules::prepare(request, route, it));
         self.error_replies = replies.filter(|it| !it.is_empty()).map(Box::new);
         self.record.add_variables(logged);
         if let Some(id) = request.subrequest_id() {

@@ -64,7 +64,7 @@ pub fn apply_error_rule(response: &mut Unfinished, context: &mut RequestContext<
     let reply =
         context.error_replies.take().and_then(|replies| error_rules::take(*replies, response.status()));
     let Some((ErrorReply { reply, rules, .. }, status)) = reply else { return };
-    context.rules = rules.or(context.rules.take());
+    context.rules = rules.unwrap_or(context.rules.take());
     let mut page = reply.into_response(None).map(ResponseBody::from);
     if let Some(status) = status.filter(|_| !page.status().is_redirection()) {
         *page.status_mut() = status;

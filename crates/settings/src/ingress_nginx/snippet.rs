@@ -11,6 +11,7 @@ const HARMLESS: &[&str] = &[
     "charset*",
     "client_*",
     "error_log",
+    "error_page",
     "etag",
     "expires",
     "gzip*",
@@ -94,7 +95,7 @@ impl<'a> HttpParts<'a> {
                 ["map" | "geo" | "geoip2", .., "}"]
                 | ["limit_req_zone" | "limit_req_status", .., ";"]
                 | ["limit_req_dry_run", "on" | "off", ";"] => parts.definitions.push(text),
-                ["limit_req", .., ";"] => parts.inherited += text,
+                ["limit_req" | "error_page", .., ";"] => parts.inherited += text,
                 _ => match redirect(&block).filter(|_| parts.treatments.is_empty()) {
                     Some((port, code)) => {
                         let set = |key, value: u16| Treatment::SameAs(key, Raw::Text(value.to_string()));

@@ -1,6 +1,6 @@
 //! What `http-snippet` defines: zones for rate limits, and variables that are looked up in a table at each use.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::directives::declarations::named_groups;
 use super::geoip::{DatabaseFile, NoData, RecordField};
 use super::locations::matches_path;
 use super::rate_rules::{self, Zone};
-use super::request_text::{RequestText, RequestValues, replace_variables, variable_names};
+use super::request_text::{RequestText, RequestValues, replace_variables, unknown_variables, variable_names};
 use super::syntax::Directive;
 use super::variables::{Defined, is_reserved};
 
@@ -22,15 +22,17 @@ use super::variables::{Defined, is_reserved};
 const MAX_DEFINITIONS: usize = 128;
 /// The longest chain of definitions that read each other.
 const MAX_DEPTH: usize = 8;
+/// The variables of an Ingress that one definition reads.
+const MAX_NEEDS: usize = 8;
 /// Work units.
 const LOOKUP_COST: usize = 100;
 
 #[derive(Debug, Default)]
 pub struct Definitions {
-    /// In lower case.
+    /// The variables that every snippet can read, in lower case.
     pub names: Vec<Box<str>>,
-    /// In the order of the names. Each reads only earlier ones.
-    tables: Vec<Table>,
+    /// Each reads only earlier ones.
+    all: Vec<Definition>,
     zones: Vec<Zone>,
     /// `limit_req_status`.
     pub rate_status: Option<StatusCode>,
@@ -39,6 +41,15 @@ pub struct Definitions {
     pub databases: Vec<Arc<DatabaseFile>>,
     /// The variables that the snippets of the settings assign.
     assigned: Vec<Box<str>>,
+}
+
+#[derive(Debug)]
+struct Definition {
+    name: Box<str>,
+    /// The variables that it reads, also through other definitions, and that no setting assigns. A typo must not read
+    /// as empty, so only an Ingress that assigns them can use it.
+    needs: Box<[Box<str>]>,
+    table: Table,
 }
 
 #[derive(Debug)]
@@ -79,6 +90,13 @@ impl Definitions {
         let excess = waiting.split_off(waiting.len().min(MAX_DEFINITIONS));
         refused.extend(excess.iter().map(|it| (variable(it).into(), "there are more than 128 definitions")));
         let rates: Vec<_> = waiting.extract_if(.., |it| it.name.starts_with("limit_req")).collect();
+        let mut defined = HashSet::new();
+        waiting.reverse();
+        let replaced = waiting.extract_if(.., |it| !defined.insert(variable(it).to_ascii_lowercase()));
+        refused.extend(
+            replaced.map(|it| (variable(&it).into(), "it is defined twice, and the last one applies")),
+        );
+        waiting.reverse();
         for _ in 0..MAX_DEPTH {
             let names: Vec<_> =
                 waiting.iter().map(|it| variable(it).trim_start_matches('$').to_owned()).collect();
@@ -100,7 +118,33 @@ impl Definitions {
         self.zones.iter().find(|zone| *zone.name == *name)
     }
 
-    fn add_rate(&mut self, Directive { name, arguments, .. }: &Directive) -> Result<(), &'static str> {
+    /// The definitions that are not in `names`, each with the variables that it needs.
+    pub fn dependent(&self) -> impl Iterator<Item = (&str, &[Box<str>])> {
+        self.all.iter().filter(|it| !it.needs.is_empty()).map(|it| (&*it.name, &*it.needs))
+    }
+
+    fn find(&self, name: &str) -> Option<&Definition> {
+        self.all.iter().find(|it| it.name.eq_ignore_ascii_case(name))
+    }
+
+    fn needs_of(&self, directive: &Directive) -> BTreeSet<Box<str>> {
+        let mut needs = BTreeSet::new();
+        for name in inputs(directive) {
+            match self.find(name) {
+                Some(definition) => needs.extend(definition.needs.iter().cloned()),
+                None if unknown_variables(&format!("${{{name}}}"), &self.assigned).next().is_none() => {}
+                None => _ = needs.insert(name.to_ascii_lowercase().into()),
+            }
+        }
+        let keys = directive.block.iter().flatten().filter_map(|entry| entry.name.strip_prefix('~'));
+        for (group, _) in keys.flat_map(|key| named_groups(key.strip_prefix('*').unwrap_or(key))) {
+            needs.remove(&*group.to_ascii_lowercase());
+        }
+        needs
+    }
+
+    fn add_rate(&mut self, directive: &Directive) -> Result<(), &'static str> {
+        let Directive { name, arguments, .. } = directive;
         let first = arguments.first().map_or("", String::as_str);
         if name == "limit_req_dry_run" {
             self.is_dry_run = first.eq_ignore_ascii_case("on");
@@ -118,6 +162,9 @@ impl Definitions {
         if self.zone(name).is_some() {
             return Err("the zone is defined twice, and the first definition applies");
         }
+        if !self.needs_of(directive).is_empty() {
+            return Err("its key can read only variables of the request and of the settings");
+        }
         self.zones.push(Zone { name: name.into(), key: self.text(first)?, interval });
         Ok(())
     }
@@ -125,8 +172,9 @@ impl Definitions {
     fn add(&mut self, directive: &Directive) -> Result<(), &'static str> {
         let name = variable(directive).strip_prefix('$').filter(|name| !is_reserved(name));
         let name: Box<str> = name.ok_or("the name is reserved")?.to_ascii_lowercase().into();
-        if self.names.contains(&name) {
-            return Err("it is defined twice, and the first definition applies");
+        let needs = self.needs_of(directive);
+        if needs.len() > MAX_NEEDS {
+            return Err("it reads more than 8 variables that the settings do not assign");
         }
         let entries = directive.block.as_deref().unwrap_or_default();
         let table = match (&*directive.name, &*directive.arguments) {
@@ -136,17 +184,19 @@ impl Definitions {
             ("geoip2", [file, words @ .., _]) => self.geoip(file, words),
             _ => Err("it needs a source and a name"),
         }?;
-        self.names.push(name);
-        self.tables.push(table);
+        self.names.extend(needs.is_empty().then(|| name.clone()));
+        self.all.push(Definition { name, needs: needs.into_iter().collect(), table });
         Ok(())
     }
 
+    /// Accepts every variable that a snippet could assign; [`Self::needs_of`] finds those that none does.
     fn text(&self, text: &str) -> Result<RequestText, &'static str> {
-        let known = if text.contains('$') { [&self.names[..], &self.assigned].concat() } else { Vec::new() };
-        let text = RequestText::parse_in_snippet(text, &known).ok().filter(|text| !text.is_late());
-        text.ok_or(
-            "it may read only variables of the request, of definitions, and of snippets in the settings; declare one of an annotation there, as in `set $NAME \"\";`",
-        )
+        let mut own: Vec<_> = unknown_variables(text, &[]).take(MAX_DEFINITIONS).map(Box::from).collect();
+        // Snippets and definitions can also replace some variables of the gateway.
+        let replacing = self.assigned.iter().chain(self.all.iter().map(|it| &it.name));
+        own.extend(replacing.take_while(|_| text.contains('$')).cloned());
+        let text = RequestText::parse_in_snippet(text, &own).ok().filter(|text| !text.is_late());
+        text.ok_or("it can read only variables of the request, of definitions and of snippets")
     }
 
     fn geoip(&mut self, file: &str, words: &[String]) -> Result<Table, &'static str> {
@@ -222,8 +272,8 @@ impl Definitions {
 
 impl Defined for Definitions {
     fn value(&self, name: &str, request: &RequestValues<'_>) -> Option<Vec<u8>> {
-        work::spend(8 * self.names.len());
-        let table = self.tables.get(self.names.iter().position(|known| known.eq_ignore_ascii_case(name))?)?;
+        work::spend(8 * self.all.len());
+        let table = &self.find(name)?.table;
         let source = table.source.fill(request);
         let found = match &table.entries {
             Entries::Map(map) => map.find(&source, table.source.is_path()),
@@ -263,7 +313,8 @@ fn variable(directive: &Directive) -> &str {
 /// The variables that a definition reads.
 fn inputs(directive: &Directive) -> impl Iterator<Item = &str> {
     let sources = directive.arguments.iter().rev().skip(1);
-    let values = directive.block.iter().flatten().flat_map(|entry| &entry.arguments);
+    let entries = directive.block.iter().flatten().filter(|_| directive.name == "map");
+    let values = entries.flat_map(|entry| &entry.arguments);
     sources.chain(values).flat_map(|text| variable_names(text))
 }
 

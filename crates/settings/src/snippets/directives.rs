@@ -103,7 +103,7 @@ pub(super) fn read(
     };
     let Findings { mut causes, gaps, left_out, services, zones, .. } = findings;
     let is_own = |name: &str| directives.iter().any(|it| it.name == "location" && it.arguments == [name]);
-    if snippet.missing_pages().any(is_own) {
+    if namespace.is_some() && snippet.missing_pages().any(is_own) {
         causes.add(Cause::Directive { name: "error_page".into(), instead: hints::instead_of("error_page") });
     }
     if !causes.listed.is_empty() {
@@ -341,7 +341,11 @@ impl<'a> Reader<'a> {
                 let rule =
                     RateRule::parse(arguments).filter(|_| self.snippet.rates.rules.len() < MAX_RATE_RULES)?;
                 self.findings.zones.insert(rule.zone.clone());
-                self.snippet.rates.rules.push(RateRule { is_dry_run: self.is_dry_run, ..rule });
+                self.snippet.rates.rules.push(RateRule {
+                    is_dry_run: self.is_dry_run,
+                    is_of_settings: self.scope.namespace.is_none(),
+                    ..rule
+                });
             }
             ("limit_req_status", [status]) => self.snippet.rates.status = Some(rate_rules::status(status)?),
             ("limit_req_dry_run", [on]) => self.snippet.rates.is_dry_run = Some(units::switch(on)?),

@@ -19,7 +19,7 @@ pub struct RateRules {
     pub rules: Vec<RateRule>,
     /// `limit_req_status`.
     pub status: Option<StatusCode>,
-    /// `limit_req_dry_run`. Only `off` reaches the rules of other snippets.
+    /// `limit_req_dry_run`.
     pub is_dry_run: Option<bool>,
 }
 
@@ -30,13 +30,16 @@ pub struct RateRule {
     pub burst: u32,
     /// Those of them that do not wait.
     pub undelayed: u32,
-    /// An excess is only logged. No other snippet turns that on, except `http-snippet` if this is `None`.
+    /// `limit_req_dry_run` of its block, or of one around that in the same snippet.
     pub is_dry_run: Option<bool>,
+    /// No annotation replaces it or makes it a dry run.
+    pub is_of_settings: bool,
 }
 
 impl RateRule {
     pub(super) fn parse(arguments: &[&str]) -> Option<Self> {
-        let mut rule = Self { zone: "".into(), burst: 0, undelayed: 0, is_dry_run: None };
+        let mut rule =
+            Self { zone: "".into(), burst: 0, undelayed: 0, is_dry_run: None, is_of_settings: false };
         for argument in arguments {
             match argument.split_once('=') {
                 Some(("zone", name)) => rule.zone = name.into(),

@@ -24,11 +24,13 @@ const ESCAPED: &AsciiSet = &CONTROLS
 pub fn respelled_path(written: &str) -> Result<String, PathError> {
     assembled_path(written)?;
     let mut decoded: Vec<u8> = Vec::with_capacity(written.len());
+    let mut follows_escaped_slash = false;
     for segment in written.split('/').skip(1) {
-        decoded.push(b'/');
+        decoded.extend((!follows_escaped_slash).then_some(b'/'));
         for byte in percent_decode_str(segment) {
             decoded.extend((byte != b'/' || decoded.last() != Some(&b'/')).then_some(byte));
         }
+        follows_escaped_slash = !segment.is_empty() && decoded.last() == Some(&b'/');
     }
     let path = percent_encode(&decoded, ESCAPED).to_string();
     assembled_path(&path)?;
@@ -47,6 +49,7 @@ mod tests {
             ("/https%3A%2F%2Fa", Ok("/https:/a")),
             ("/%20%25%3F%23%C3%BC%5C%252F", Ok("/%20%25%3F%23%C3%BC%5C%252F")),
             ("/a/..%3B/b", Err(PathError::HiddenDots)),
+            ("/%2F/a%2F/b", Ok("/a/b")),
             ("/a/../b", Err(PathError::Dots)),
         ] {
             assert_eq!(respelled_path(written), expected.map(str::to_owned), "{written}");

@@ -51,6 +51,8 @@ pub(super) fn variables_of(name: &str, text: &str) -> Vec<Box<str>> {
 pub(crate) struct ForeignVariables {
     /// In lower case.
     pub names: BTreeSet<Box<str>>,
+    /// Those that they assign, in lower case.
+    pub own: BTreeSet<Box<str>>,
     /// A ConfigMap can have further ones.
     pub has_field_map: bool,
 }
@@ -66,14 +68,11 @@ pub(crate) fn foreign_variables(
         |name| Place::of_annotation(name).is_some() || ROWS.iter().any(|row| row.name == name);
     let texts = all.filter(|(name, text)| text.contains('$') && takes_variables(*name));
     let unknown = texts.clone().flat_map(|(_, text)| unknown_variables(text, &[]));
-    let mut names: BTreeSet<Box<str>> = unknown.map(|name| name.to_ascii_lowercase().into()).collect();
-    if !names.is_empty() {
-        texts
-            .flat_map(|(name, text)| variables_of(name, text))
-            .for_each(|own| _ = names.remove(&*own.to_ascii_lowercase()));
-    }
-    let names: BTreeSet<_> = names.into_iter().take(limit).collect();
-    (has_field_map || !names.is_empty()).then_some(ForeignVariables { names, has_field_map })
+    let read: BTreeSet<Box<str>> = unknown.map(|name| name.to_ascii_lowercase().into()).collect();
+    let assigned = texts.take_while(|_| !read.is_empty()).flat_map(|(name, text)| variables_of(name, text));
+    let own: BTreeSet<Box<str>> = assigned.map(|name| name.to_ascii_lowercase().into()).collect();
+    let names: BTreeSet<_> = read.difference(&own).take(limit).cloned().collect();
+    (has_field_map || !names.is_empty()).then_some(ForeignVariables { names, own, has_field_map })
 }
 
 /// The snippet may protect the routes of other objects on the hosts.

@@ -61,6 +61,8 @@ pub struct Effects {
     /// Whether global external authentication applies if `login` is not set.
     pub global_login: Option<bool>,
     pub oidc: Option<Box<StatedOidc>>,
+    /// The options of its Gateway, whose guards a request has passed.
+    pub gateway: Option<Arc<Self>>,
     pub limits: Option<Arc<Limits>>,
     /// `global-rate-limit` is set without `global-rate-limit-window`.
     pub lacks_rate_window: bool,
@@ -339,6 +341,8 @@ pub struct RouteDefaults {
     pub version: HttpVersion,
     /// `location-snippet`.
     pub snippet: Option<Arc<Snippet>>,
+    /// See [`Snippet::defer`].
+    pub deferring_variables: Vec<Box<str>>,
     /// The fields of `add-headers` and `proxy-set-headers`, which come before those of snippets.
     pub headers: HeaderRules,
 }
@@ -368,6 +372,7 @@ impl RouteDefaults {
             default_backend: settings.default_backend_service.clone(),
             version: settings.proxy_http_version,
             snippet: settings.location_snippet.snippet(),
+            deferring_variables: settings.deferring_variables(),
             headers: HeaderRules::default(),
         }
     }
@@ -422,8 +427,8 @@ impl Effects {
 
     /// The options of a route with the defaults of its Gateway. `own` are the names of its annotations.
     #[must_use]
-    pub fn under(&self, gateway: &Self, own: &[&str]) -> Self {
-        let mut all = self.clone();
+    pub fn under(&self, gateway: &Arc<Self>, own: &[&str]) -> Self {
+        let mut all = Self { gateway: Some(gateway.clone()), ..self.clone() };
         // The Gateway's `satisfy` is about its own guards.
         all.policy = StatedPolicy { satisfy: self.policy.satisfy, ..self.policy.or(&gateway.policy) };
         if self.https == HttpsEffects::default() {
@@ -460,7 +465,7 @@ impl Effects {
             },
             backend_mtls: backend.mtls,
             headers: header_rules(defaults, self),
-            snippet: active_snippet(defaults.snippet.as_ref(), snippet.as_ref()),
+            snippet: active_snippet(defaults, snippet.as_ref()),
             cors: self.cors.clone(),
             sources: SourceRanges::new(allowed, denied),
             limits: self.limits.clone(),
@@ -494,13 +499,16 @@ fn header_rules(defaults: &RouteDefaults, effects: &Effects) -> Option<Arc<Heade
 }
 
 /// The snippets of a route, if they do more than set header fields, or need the groups of its path.
-fn active_snippet(default: Option<&Arc<Snippet>>, own: Option<&Arc<Snippet>>) -> Option<Arc<Snippet>> {
-    let mut snippets = [default, own].into_iter().flatten().filter(|it| !it.is_passive() || it.reads_groups);
-    let first = snippets.next()?.clone();
-    Some(snippets.fold(first, |mut all, next| {
-        Arc::make_mut(&mut all).extend(next);
-        all
-    }))
+fn active_snippet(defaults: &RouteDefaults, own: Option<&Arc<Snippet>>) -> Option<Arc<Snippet>> {
+    match [defaults.snippet.as_ref(), own].map(|it| it.filter(|it| !it.is_passive() || it.reads_groups)) {
+        [Some(setting), Some(own)] => {
+            let mut all = Snippet::clone(setting);
+            all.extend(own);
+            all.defer(setting, &defaults.deferring_variables);
+            Some(all.into())
+        }
+        [setting, own] => setting.or(own).cloned(),
+    }
 }
 
 impl HttpsEffects {

@@ -214,13 +214,6 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         request: conditions::passthrough_backend_tls,
     },
     Difference {
-        reason: "SettingsSnippetFirst",
-        subject: "a variable that the setting location-snippet also uses",
-        message: "The setting location-snippet runs first, so it does not see what configuration-snippet assigns. In \
-                  ingress-nginx it runs last: move the condition into the annotation.",
-        request: conditions::settings_snippet_first,
-    },
-    Difference {
         reason: "RateRulesAddUp",
         subject: "limit_req in a snippet and in the settings",
         message: "The limit_req of the settings applies too, and is no dry run. In ingress-nginx the directives of the \
@@ -364,6 +357,12 @@ pub(super) const GENERAL: &[General] = &[
         request: "a path with an unsupported directive or variable in a snippet",
         message: "The response is 503, because the snippet may restrict access or set an identity. The Ingress is \
                   listed as refused.",
+    },
+    General {
+        reason: "SettingsSnippetFirst",
+        request: "a path with a snippet of its own and one of the settings",
+        message: "The snippet of the settings runs first, so that no break skips it. It runs last, as in ingress-nginx, \
+                  if the annotation assigns one of its variables.",
     },
     General {
         reason: "CanonicalPath",

@@ -26,16 +26,47 @@ pub fn apply_to(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Sc
     })
 }
 
-/// The rules of all blocks around the request, each with whether it is the host. For a zone, the first one counts: the
-/// innermost, except that a guest cannot relax that of the owner.
+/// The blocks around the request, the innermost first, each with whether it is the host.
 fn blocks<'a>(
     route: &'a Route,
     scripted: &'a Scripted,
 ) -> impl Iterator<Item = (&'a RateRules, bool)> + Clone {
-    let host = scripted.host.iter().map(|snippet| (&snippet.rates, true));
-    let inner =
-        scripted.locations.iter().rev().chain(&route.policy.snippet).map(|snippet| (&snippet.rates, false));
-    host.clone().filter(|_| scripted.of_owner.is_some()).chain(inner).chain(host)
+    let of_route = &scripted.base.as_deref().unwrap_or(route).policy.snippet;
+    let inner = scripted.locations.iter().rev().chain(of_route).map(|snippet| (&snippet.rates, false));
+    inner.chain(scripted.host.iter().map(|snippet| (&snippet.rates, true)))
+}
+
+/// A `limit_req` that applies to the request.
+struct InForce<'a> {
+    rule: &'a RateRule,
+    is_of_host: bool,
+    is_dry_run: bool,
+}
+
+/// As in nginx, the rules of a block replace those around it; but no Ingress lifts those of the settings, and no guest
+/// those of the owner. These come first.
+fn in_force<'a>(route: &'a Route, scripted: &'a Scripted, is_dry_by_default: bool) -> Vec<InForce<'a>> {
+    let stated = blocks(route, scripted).filter_map(|(rates, _)| rates.is_dry_run);
+    let (innermost, is_ever_off) = (stated.clone().next(), stated.clone().any(|is_on| !is_on));
+    let mut rules: Vec<(bool, InForce<'_>)> = Vec::new();
+    for (rates, is_of_host) in blocks(route, scripted) {
+        let (inner, is_of_owner) = (rules.len(), is_of_host && scripted.of_owner.is_some());
+        for rule in rates.rules.iter().rev() {
+            let is_replaced =
+                rules.iter().take(inner).any(|(_, it)| it.rule.is_of_settings == rule.is_of_settings);
+            let binds = rule.is_of_settings || is_of_owner;
+            let is_dry_run = match (binds, rule.is_dry_run) {
+                (false, _) => innermost.unwrap_or(is_dry_by_default),
+                (true, Some(is_on)) => is_on && innermost != Some(false),
+                (true, None) => is_dry_by_default && !is_ever_off,
+            };
+            rules.extend(
+                (is_of_owner || !is_replaced).then_some((binds, InForce { rule, is_of_host, is_dry_run })),
+            );
+        }
+    }
+    rules.sort_by_key(|(binds, _)| !binds);
+    rules.into_iter().map(|(_, rule)| rule).collect()
 }
 
 pub async fn admit(
@@ -45,8 +76,9 @@ pub async fn admit(
 ) -> Result<(), Box<Refusal>> {
     let Some(scripted) = context.scripted.as_deref() else { return Ok(()) };
     let (settings, limiter) = (&context.settings.settings, &context.connection.pipeline.limiter);
-    let (definitions, blocks) = (settings.http_snippet.definitions(), blocks(route, scripted));
-    let status = blocks.clone().find_map(|(rates, _)| rates.status).or_else(|| definitions?.rate_status);
+    let definitions = settings.http_snippet.definitions();
+    let status =
+        blocks(route, scripted).find_map(|(rates, _)| rates.status).or_else(|| definitions?.rate_status);
     let status = status.unwrap_or_else(|| ExceededLimit::Requests.status(settings));
     let refusal = || Refusal::with_status(status, Reason::RateLimited, "rate limit exceeded");
 
@@ -54,20 +86,13 @@ pub async fn admit(
     let values = RequestValues { client: network_of(values.client), ..values };
     let of_owner = scripted.of_owner.as_ref().map(|(variables, _)| variables);
     let (mut counted, mut delay) = (Vec::new(), Duration::ZERO);
-    let stated = blocks.clone().filter_map(|(rates, _)| rates.is_dry_run);
-    let (innermost, is_ever_off) = (stated.clone().next(), stated.clone().any(|is_on| !is_on));
-    let rules = blocks.flat_map(|(rates, is_host)| rates.rules.iter().rev().map(move |it| (it, is_host)));
-    let is_dry = |rule: &RateRule| match rule.is_dry_run {
-        Some(is_on) => is_on && innermost != Some(false),
-        None => !is_ever_off && definitions.is_some_and(|it| it.is_dry_run),
-    };
-    for (rule, is_of_host) in rules.clone() {
+    let rules = in_force(route, scripted, definitions.is_some_and(|it| it.is_dry_run));
+    for &InForce { rule, is_of_host, is_dry_run } in &rules {
         // The zone of a rule that is still in use can be gone from the settings.
         let zone = definitions.and_then(|it| it.zone(&rule.zone)).ok_or_else(refusal)?;
-        let is_dry_run = is_dry(rule);
         // A dry run must not stand in for a rule that is enforced.
-        let is_enforced = |it: &RateRule| it.zone == rule.zone && !is_dry(it);
-        if counted.contains(&&zone.name) || is_dry_run && rules.clone().any(|(it, _)| is_enforced(it)) {
+        let is_enforced = |it: &InForce<'_>| it.rule.zone == rule.zone && !it.is_dry_run;
+        if counted.contains(&&zone.name) || is_dry_run && rules.iter().any(is_enforced) {
             continue;
         }
         counted.push(&zone.name);

@@ -82,7 +82,9 @@ impl Rewritten {
             |path: &str| query.map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
         let too_long = || refusal(RewriteError::TooLong);
         let mut rewritten = Self::default();
-        let spelling = Spelling::of(route.policy.is_nginx);
+        // `rewrite ^ $request_uri` is written to keep the escapes of the client.
+        let spelling =
+            Spelling::of(route.policy.is_nginx && !scripted.is_some_and(|it| it.course.is_undecoded));
         if let Some((_, target)) = by_snippet {
             let written = spelling.apply(target.split('?').next().unwrap_or(path));
             let target = Uri::try_from(with_query(&written.map_err(|error| refusal(error.into()))?));

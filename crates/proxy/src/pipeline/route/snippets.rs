@@ -42,7 +42,7 @@ pub fn at_host<'a>(
     let scripted = scripted.get_or_insert_default();
     scripted.host = Some(snippet.clone());
     scripted.owner = host.owner.as_ref().map(|owner| owner.namespace.clone());
-    let outcome = statements::run(view.request, None, snippet, &snippet.statements, scripted);
+    let outcome = statements::run(view.request, None, snippet, snippet.script(false), scripted);
     if scripted.path.is_some() && scripted.course.is_rewritten {
         route = matching::rewritten(view, host, scripted);
     }

@@ -237,15 +237,13 @@ pub fn cipher_groups(case: &Case<'_>) -> Option<String> {
     case.when(lists.any(|list| !portcullis_settings::openssl::lacking_in_groups(list).is_empty()))
 }
 
-pub fn settings_snippet_first(case: &Case<'_>) -> Option<String> {
-    let (own, later) = (case.set.effects.snippet.as_ref()?, case.settings.location_snippet.snippet()?);
-    let shared = case.settings.snippet_variables();
-    case.when(!later.statements.is_empty() && own.variables.iter().any(|name| shared.contains(name)))
-}
-
 pub fn rate_rules_add_up(case: &Case<'_>) -> Option<String> {
-    let of_settings = case.settings.server_snippet.snippet()?;
-    case.when(!of_settings.rates.rules.is_empty() && case.mentions(&["limit_req ", "limit_req_dry_run on"]))
+    let of_settings = [case.settings.server_snippet.snippet(), case.settings.location_snippet.snippet()];
+    let [server, location] = of_settings.map(|it| it.is_some_and(|it| !it.rates.rules.is_empty()));
+    case.when(
+        server && case.mentions(&["limit_req "])
+            || (server || location) && case.mentions(&["limit_req_dry_run on"]),
+    )
 }
 
 pub fn verified_without_secret(case: &Case<'_>) -> Option<String> {

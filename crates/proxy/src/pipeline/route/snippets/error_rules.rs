@@ -2,7 +2,6 @@
 
 use http::StatusCode;
 use portcullis_settings::snippets::error_rules::{ErrorRule, Page, PageStatus};
-use portcullis_settings::snippets::header_rules::HeaderRules;
 use portcullis_snapshot::hosts::Route;
 
 use super::statements;
@@ -16,18 +15,12 @@ pub struct ErrorReply {
     rule: ErrorRule,
     pub reply: Box<Refusal>,
     has_text: bool,
-    /// Set if the location has header rules.
-    pub rules: Option<Box<ResponseRules>>,
+    /// Set for a named location, whose header rules replace those of the route.
+    pub rules: Option<Option<Box<ResponseRules>>>,
 }
 
-/// Those of the route, or else those of the host. Each sees the variables of its own namespace. `fields` are the header
-/// rules of the route.
-pub fn prepare(
-    request: &ClientRequest<'_>,
-    route: Option<&Route>,
-    fields: Option<&HeaderRules>,
-    scripted: &Scripted,
-) -> Vec<ErrorReply> {
+/// Those of the route, or else those of the host. Each sees the variables of its own namespace.
+pub fn prepare(request: &ClientRequest<'_>, route: Option<&Route>, scripted: &Scripted) -> Vec<ErrorReply> {
     let route = route.filter(|_| !scripted.is_barred && !scripted.is_answered_by_host);
     let of_route = route.and_then(|it| it.policy.snippet.clone()).filter(|it| !it.error_rules.is_empty());
     let Some(snippet) = of_route.clone().or_else(|| scripted.host.clone()) else { return Vec::new() };
@@ -40,13 +33,16 @@ pub fn prepare(
         let assigned = of_owner.map_or(&scripted.assigned, |(owner, _)| &owner.assigned).clone();
         let mut own = Scripted { assigned, host: scripted.host.clone(), ..Scripted::default() };
         let (page, is_for_owner) = (page.clone(), of_owner.is_some());
-        let reply = statements::run(request, route, &page, &page.statements, &mut own).err()?;
-        let rules = (!page.headers.response.is_empty() || !own.fields.is_empty()).then(|| {
-            // As if the request were in that location. A guest adds nothing to the page of the owner.
+        let reply = statements::run(request, route, &page, page.script(false), &mut own).err();
+        let reply = reply.unwrap_or_else(Refusal::no_route);
+        let rules = matches!(rule.page, Page::Named(_)).then(|| {
+            // The request has left its route for that location.
             (own.locations, own.of_owner) = (vec![page], scripted.of_owner.clone().filter(|_| !is_for_owner));
-            ResponseRules::new(fields.filter(|_| !is_for_owner), Some(&own), request, route)
+            let worker = &request.visitor().connection.pipeline.worker;
+            let of_settings = worker.with_snapshot(|it| it.hosts.default_headers.clone());
+            ResponseRules::new(of_settings.as_deref(), Some(&own), request, route)
         });
-        Some(ErrorReply { rule: rule.clone(), reply, has_text: own.has_own_body, rules: rules.flatten() })
+        Some(ErrorReply { rule: rule.clone(), reply, has_text: own.has_own_body, rules })
     };
     snippet.error_rules.iter().filter_map(reply).collect()
 }

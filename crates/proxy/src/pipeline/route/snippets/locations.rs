@@ -25,10 +25,9 @@ pub fn run_route(
     }
     let Some(location) = nested(request, snippet, scripted)? else {
         check_method(request, snippet)?;
-        return statements::run(request, Some(route), snippet, &snippet.statements, scripted);
+        return statements::run(request, Some(route), snippet, snippet.script(false), scripted);
     };
-    let common = snippet.statements.get(..snippet.common_statements).unwrap_or(&snippet.statements);
-    match statements::run(request, Some(route), snippet, common, scripted)? {
+    match statements::run(request, Some(route), snippet, snippet.script(true), scripted)? {
         Step::Moves => Ok(Step::Moves),
         Step::Stays => enter(request, Some(route), location, scripted),
     }
@@ -52,7 +51,7 @@ pub fn enter(
         return enter(request, route, inner, scripted);
     }
     check_method(request, block)?;
-    statements::run(request, route, block, &block.statements, scripted)
+    statements::run(request, route, block, block.script(false), scripted)
 }
 
 /// Whether a rewrite or an `X-Accel-Redirect` of the location's own namespace chose the path.

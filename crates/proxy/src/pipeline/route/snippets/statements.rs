@@ -24,12 +24,12 @@ pub enum Step {
     Moves,
 }
 
-/// `statements` are those of `block`, or their start.
+/// Runs a [`Snippet::script`] of `block`.
 pub fn run(
     request: &ClientRequest<'_>,
     route: Option<&Route>,
     block: &Snippet,
-    statements: &[Statement],
+    [statements, deferred]: [&[Statement]; 2],
     scripted: &mut Scripted,
 ) -> Result<Step, Box<Refusal>> {
     let before = scripted.assigned.target.clone();
@@ -44,7 +44,14 @@ pub fn run(
         fields: &mut scripted.fields,
         course: &mut scripted.course,
     };
-    let stays = match run.run(statements) {
+    let outcome = match run.run(statements) {
+        ScriptOutcome::Continue { stays } => match run.run(deferred) {
+            ScriptOutcome::Continue { stays: false } => ScriptOutcome::Continue { stays },
+            last => last,
+        },
+        reply @ ScriptOutcome::Reply { .. } => reply,
+    };
+    let stays = match outcome {
         ScriptOutcome::Continue { stays } => stays,
         ScriptOutcome::Reply { status, text } => {
             scripted.has_own_body = text.is_some();
