@@ -211,22 +211,14 @@ fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) 
             }
         }
         let LimitKey::Credential(credential) = limit.key else { continue };
-        let (is_verified, rule) = match credential {
-            Credential::Claim(_) => (effects.token.is_some(), "jwt-issuer"),
-            Credential::Login => (effects.oidc.is_some(), "oidc-issuer"),
-            Credential::ApiKey => (effects.api_key.is_some(), "api-key-secret"),
-            Credential::User => (effects.password.is_some(), "auth-secret"),
+        let (verifies, rule): (fn(&Effects) -> bool, _) = match credential {
+            Credential::Claim(_) => (|it| it.token.is_some(), "jwt-issuer"),
+            Credential::Login => (|it| it.oidc.is_some(), "oidc-issuer"),
+            Credential::ApiKey => (|it| it.api_key.is_some(), "api-key-secret"),
+            Credential::User => (|it| it.password.is_some(), "auth-secret"),
         };
-        if !is_verified {
-            let of_gateway = match credential {
-                Credential::Claim(_) => {
-                    "; with that of a Gateway, count by a header of its jwt-claim-headers"
-                }
-                Credential::Login => "; with that of a Gateway, count by $http_x_auth_request_user",
-                Credential::ApiKey | Credential::User => "",
-            };
-            let problem =
-                format!("{annotation} counts for each {}, which requires {rule}{of_gateway}", limit.key);
+        if !verifies(effects) && !effects.gateway.as_deref().is_some_and(verifies) {
+            let problem = format!("{annotation} counts for each {}, which requires {rule}", limit.key);
             return Err(Problem::closing(annotation, "InvalidAnnotation", &problem));
         }
     }
@@ -356,9 +348,21 @@ pub(super) fn diagnose_defaults(store: &Store, settings: &Settings) -> Vec<Diagn
 
 /// Reports problems with the objects that a route set refers to.
 pub(super) fn diagnose(set: &RouteSet, store: &Store, settings: &Settings) -> Vec<Diagnostic> {
+    diagnose_under(None, set, store, settings)
+}
+
+/// The same for a route below the annotations of a Gateway.
+pub(super) fn diagnose_under(
+    gateway: Option<&Arc<Effects>>,
+    set: &RouteSet,
+    store: &Store,
+    settings: &Settings,
+) -> Vec<Diagnostic> {
     let mut unused = RoutePolicy::new(settings);
     let secured = backend_tls::has_tls_backend(set, settings).then(|| backend_tls::with_tls(&set.effects));
     let effects = secured.as_ref().unwrap_or(&set.effects);
+    let below = gateway.map(|it| Effects { gateway: Some(it.clone()), ..effects.clone() });
+    let effects = below.as_ref().unwrap_or(effects);
     let problems = CONTENTS.iter().filter_map(|content| content(effects, store, settings, &mut unused).err());
     let report = |Problem { severity, annotation, reason, message, .. }| {
         let field = annotations::field_of(annotation, &set.own_annotations, &settings.annotations_prefix);

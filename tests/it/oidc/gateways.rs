@@ -50,7 +50,7 @@ fn routes_keep_a_renewed_session_of_their_gateway_from_caches_and_can_count_its_
     };
     let mut limited = route("limited", "/limited");
     limited.annotate("global-rate-limit", "1").annotate("global-rate-limit-window", "1h");
-    limited.annotate("global-rate-limit-key", "$http_x_auth_request_user");
+    limited.annotate("global-rate-limit-key", "identity:login");
     let objects = [gateway_class(), edge.clone(), route("open", "/").object(), limited.object()];
     let (_gateway, mut browser) = visit(site.setup(&[]).manifest(yaml(&objects)));
     for (mut browser, user) in [(browser.clone(), "u2"), (browser.clone(), "u3")] {

@@ -150,3 +150,45 @@ fn auth_url_learns_the_user_and_caches_for_each() {
     let forged = "X-Auth-Request-User: u1\r\n";
     assert_eq!([browser.open("/").status, other.send("GET", "/", forged).status], [200, 403]);
 }
+
+fn until_overdue() {
+    let overdue = portcullis_base::clock::now() + 2;
+    eventually("the end of the interval", || portcullis_base::clock::now() >= overdue);
+}
+
+#[test]
+fn the_replica_that_loses_a_renewal_has_the_browser_repeat_its_request() {
+    let site = Site::new();
+    let ((_winner, mut browser), loser) = (visit(renewing(&site)), renewing(&site).start());
+    browser.log_in(&site.provider, "/", &ann());
+    let mut tab = Browser::new(loser.https, HOST);
+    tab.cookies = browser.cookies.clone();
+    until_overdue();
+    until_renewed(&mut browser);
+    let fetch = |tab: &mut Browser| tab.send("POST", "//a?b", "Sec-Fetch-Mode: cors\r\n");
+    let response = fetch(&mut tab);
+    let location = response.field("location").unwrap_or_default();
+    assert_eq!(response.status, 307);
+    assert!(location.starts_with(&format!("https://{HOST}")) && location.ends_with("/a?b"), "{location}");
+    // A user whom the provider has disabled is not redirected again.
+    assert_eq!(fetch(&mut tab).status, 401);
+    tab.cookies = browser.cookies.clone();
+    assert_eq!(fetch(&mut tab).status, 200);
+}
+
+#[test]
+fn only_so_many_renewals_of_a_namespace_wait_for_a_silent_provider() {
+    const LIMIT: usize = 256;
+    let site = Site::new();
+    let (_gateway, browser) = visit(renewing(&site).workers(1));
+    let mut browsers = vec![browser; LIMIT + 4];
+    browsers.iter_mut().for_each(|it| _ = it.log_in(&site.provider, "/", &ann()));
+    until_overdue();
+    let _silence = site.provider.state.lock().unwrap();
+    let statuses: Vec<_> = thread::scope(|scope| {
+        let all: Vec<_> =
+            browsers.iter_mut().map(|it| scope.spawn(|| it.send("POST", "/", "").status)).collect();
+        all.into_iter().map(|it| it.join().unwrap()).collect()
+    });
+    assert_eq!([200, 503].map(|status| statuses.iter().filter(|it| **it == status).count()), [LIMIT, 4]);
+}

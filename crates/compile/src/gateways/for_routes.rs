@@ -7,8 +7,10 @@ use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_settings::snippets::access_rules::Satisfy;
 use portcullis_snapshot::access::SourceRanges;
+use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::from_gateway::{FromGateway, StatedDefault};
 use portcullis_snapshot::hosts::{Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::tokens::TokenAuth;
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::ForRoutes;
 use portcullis_store::routes::RouteSet;
@@ -36,6 +38,11 @@ impl CheckedForRoutes {
             ..RoutePolicy::new(settings)
         };
         let refusal = effects.refusal.or(contents::resolve(effects, store, settings, &mut policy).err());
+        // The limit of a route can count by any claim.
+        if let Some(auth) = policy.authentication.token() {
+            let auth = TokenAuth { keeps_claims: true, ..TokenAuth::clone(auth) };
+            policy.authentication.set(AuthRule::Token(auth.into()));
+        }
         let route = Route {
             host: HostPattern::Any,
             path: "/".into(),

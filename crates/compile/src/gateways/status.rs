@@ -181,6 +181,10 @@ impl Compiled {
         let Some(set) = &route.annotated else { return Vec::new() };
         let attachments = self.gateways.routes.get(&route.key()).into_iter().flat_map(|all| all.iter());
         let mut listeners = attachments.filter_map(|it| state::find(&self.gateways.parents, &it.listener));
+        let mut gateways: Vec<_> =
+            listeners.clone().map(|(_, it)| it.for_routes.as_ref().map(|it| it.effects())).collect();
+        gateways.dedup_by_key(|it| it.map(Arc::as_ptr));
+        gateways.resize(gateways.len().max(1), None);
         let unenforced = if route.is_http() {
             let conflicts =
                 route.requires_client_certificates() && listeners.any(|(_, it)| it.clients.is_some());
@@ -198,7 +202,12 @@ impl Compiled {
                 (field_of(name, &[], OWN_PREFIX), format!("{problem}: remove the annotation."));
             Diagnostic::new(Severity::Error, set.object(), field, "UnsupportedAnnotation", message)
         });
-        let contents = contents::diagnose(set, store, &self.snapshot.settings);
+        let contents =
+            gateways.iter().flat_map(|it| contents::diagnose_under(*it, set, store, &self.snapshot.settings));
+        let contents = contents.fold(Vec::new(), |mut all, next| {
+            all.extend((!all.contains(&next)).then_some(next));
+            all
+        });
         set.diagnostics.iter().cloned().chain(contents).chain(unenforced).collect()
     }
 

@@ -3,7 +3,7 @@
 use std::io;
 
 use portcullis_tls::client::ClientTlsError;
-use redis::RedisError;
+use redis::{ErrorKind, RedisError};
 
 const LACKS_RIGHT: &str = "it denies a command or key: give the user the rights in docs/rate-limits.md";
 /// Phrases in the errors of a server, and what they mean.
@@ -36,7 +36,7 @@ pub enum ServerError {
     Password,
     #[error("it keeps the keys in different shards")]
     Sharded,
-    #[error("its Sentinels know no primary of this name")]
+    #[error("its Sentinels know no primary of this name, or none that is up")]
     UnknownPrimary,
     #[error("{0}")]
     Known(&'static str),
@@ -55,6 +55,9 @@ impl From<RedisError> for ServerError {
             return Self::Known(meaning);
         }
         match error.code() {
+            _ if error.kind() == ErrorKind::AuthenticationFailed => Self::Password,
+            _ if error.kind() == ErrorKind::MasterNameNotFoundBySentinel => Self::UnknownPrimary,
+            _ if error.is_connection_refusal() => Self::Connect(io::ErrorKind::ConnectionRefused.into()),
             Some("NOAUTH" | "WRONGPASS") => Self::Password,
             Some("CROSSSLOT" | "MOVED") => Self::Sharded,
             Some(code) => {

@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use futures_util::future::select_ok;
 use portcullis_base::outgoing::connect_directly;
-use portcullis_snapshot::limit_server::LimitServer;
+use portcullis_snapshot::limit_server::{Account, LimitServer};
 use portcullis_tls::client::Alpn;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster::ClusterClientBuilder;
 use redis::cluster_async::{ClusterConnection, Connect};
+use redis::sentinel::{Sentinel, SentinelNodeConnectionInfo};
 use redis::{
     AsyncConnectionConfig, Cmd, ConnectionAddr, IntoConnectionInfo, Pipeline, RedisConnectionInfo,
     RedisError, RedisFuture, Value,
@@ -40,10 +41,10 @@ pub struct Node {
 impl Node {
     /// The first of `addresses` that responds, or the primary that the first Sentinel names.
     pub async fn find(server: &LimitServer, addresses: &[Address]) -> Result<Self, ServerError> {
-        let attempts = addresses.iter().map(|(host, port)| {
+        let attempts = addresses.iter().map(|address @ (host, port)| {
             Box::pin(async move {
                 match &server.url.primary {
-                    Some(name) => Self::open(server, host, *port).await?.into_primary(server, name).await,
+                    Some(name) => Self::primary(server, address, name).await,
                     None => Self::open(server, host, *port).await?.logged_in(server).await,
                 }
             })
@@ -94,38 +95,75 @@ impl Node {
         Ok(Self { commands, _driver: JoinSet::from_iter([driver]).into() })
     }
 
-    async fn authenticate(&mut self, server: &LimitServer) -> Result<(), ServerError> {
-        let Some(account) = &server.account else { return Ok(()) };
+    async fn authenticate(&mut self, account: Option<&Account>) -> Result<(), ServerError> {
+        let Some(account) = account else { return Ok(()) };
         let mut command = redis::cmd("AUTH");
         command.arg(account.username.as_ref().map(|name| name.as_slice())).arg(account.password.as_slice());
         Ok(command.exec_async(self).await?)
     }
 
     async fn logged_in(mut self, server: &LimitServer) -> Result<Self, ServerError> {
-        self.authenticate(server).await?;
+        self.authenticate(server.account.as_deref()).await?;
         if server.url.database != 0 {
             redis::cmd("SELECT").arg(server.url.database).exec_async(&mut self).await?;
         }
         Ok(self)
     }
 
-    /// Sentinels have the password of the primary, or none.
-    async fn into_primary(mut self, server: &LimitServer, name: &str) -> Result<Self, ServerError> {
-        let mut question = redis::cmd("SENTINEL");
-        question.arg("GET-MASTER-ADDR-BY-NAME").arg(name);
-        let address: Option<(String, u16)> = match question.query_async(&mut self).await {
-            Err(error) if error.code() == Some("NOAUTH") => {
-                if self.authenticate(server).await.is_err() {
-                    // With `requirepass`, a Sentinel has only the default user.
-                    let password = server.account.as_ref().map(|it| it.password.as_slice());
-                    redis::cmd("AUTH").arg(password).exec_async(&mut self).await?;
-                }
-                question.query_async(&mut self).await?
+    /// The primary that a Sentinel names. Sentinels have no password, or that of the primary; with `requirepass` they
+    /// have only the default user.
+    async fn primary(server: &LimitServer, sentinel: &Address, name: &str) -> Result<Self, ServerError> {
+        let account = server.account.as_deref();
+        let of_default_user = account.map(|it| Account { username: None, password: it.password.clone() });
+        let mut address = Err(ServerError::Password);
+        for account in [None, account, of_default_user.as_ref()] {
+            if matches!(address, Err(ServerError::Password)) {
+                address = match server.tls {
+                    None => ask_sentinel(server, sentinel, account, name).await,
+                    Some(_) => Self::ask_over_tls(server, sentinel, account, name).await,
+                };
             }
-            other => other?,
-        };
-        let (host, port) = address.ok_or(ServerError::UnknownPrimary)?;
+        }
+        let (host, port) = address?;
         Self::open(server, &host, port).await?.logged_in(server).await
+    }
+
+    /// The crate's client for Sentinel takes no stream, and its own TLS would not verify servers as the gateway does.
+    async fn ask_over_tls(
+        server: &LimitServer,
+        (host, port): &Address,
+        account: Option<&Account>,
+        name: &str,
+    ) -> Result<Address, ServerError> {
+        let mut sentinel = Self::open(server, host, *port).await?;
+        sentinel.authenticate(account).await?;
+        let mut question = redis::cmd("SENTINEL");
+        let address: Option<_> =
+            question.arg("GET-MASTER-ADDR-BY-NAME").arg(name).query_async(&mut sentinel).await?;
+        address.ok_or(ServerError::UnknownPrimary)
+    }
+}
+
+/// Also checks that the server has the role of the primary.
+async fn ask_sentinel(
+    server: &LimitServer,
+    sentinel: &Address,
+    account: Option<&Account>,
+    name: &str,
+) -> Result<Address, ServerError> {
+    let login = |account: Option<&Account>| {
+        let info = RedisConnectionInfo::default().set_skip_set_lib_name();
+        let Some(Account { username, password }) = account else { return info };
+        let info = info.set_password(String::from_utf8_lossy(password));
+        username.iter().fold(info, |info, name| info.set_username(String::from_utf8_lossy(name)))
+    };
+    let sentinel = sentinel.clone().into_connection_info()?.set_redis_settings(login(account));
+    let primary =
+        SentinelNodeConnectionInfo::default().set_redis_connection_info(login(server.account.as_deref()));
+    let client = Sentinel::build(vec![sentinel])?.async_master_for(name, Some(&primary)).await?;
+    match client.get_connection_info().addr() {
+        ConnectionAddr::Tcp(host, port) => Ok((host.clone(), *port)),
+        _ => Err(ServerError::Response),
     }
 }
 

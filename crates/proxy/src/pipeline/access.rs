@@ -15,7 +15,7 @@ pub mod digest;
 mod external;
 pub mod gateway;
 pub mod grants;
-mod limits;
+pub mod limits;
 pub mod listener;
 pub mod login_cache;
 mod mesh_token;
@@ -32,12 +32,13 @@ use std::mem::take;
 use std::rc::Rc;
 
 use http::{HeaderName, HeaderValue};
+use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::authentication::AuthRule;
 use portcullis_snapshot::hosts::RoutePolicy;
 
 use self::addresses::Requirement;
 pub use self::external::may_seek_approval;
-use self::limits::Accepted;
+use self::limits::{Accepted, Identities};
 use self::oidc::cache::OpenSession;
 use self::outcome::{Challenge, Identity, RuleOutcome, Tally};
 use super::context::RequestContext;
@@ -122,8 +123,15 @@ async fn identify(
     } else {
         Admitted(optional_claims(request, policy, &mut accepted).await, None)
     };
-    if is_limited {
-        limits::admit_credentials(request, &matched.route, &accepted, admitted.session(), context)?;
+    let is_gateway = matched.route.kind == Kind::Gateway;
+    if is_limited || is_gateway {
+        let identities = Identities::new(request, policy, &accepted, admitted.1.clone());
+        if is_limited {
+            limits::admit_credentials(request, &matched.route, &identities, context)?;
+        }
+        if is_gateway {
+            context.filtering.get_or_insert_default().identities = identities;
+        }
     }
     if authenticates {
         let outer = context.grant.take();

@@ -30,11 +30,58 @@ use crate::pipeline::{responses, scripted};
 pub struct Accepted {
     pub api_key: Option<KeyId>,
     pub user: Option<Credentials>,
-    /// Only if a limit reads them.
+    /// Only if a limit can read them.
     pub claims: Option<Rc<Claims>>,
 }
 
-/// Counts the request for all limits that need no credentials. Returns a slot if concurrent requests are limited.
+/// What limits can count by.
+#[derive(Default)]
+pub struct Identities {
+    claims: Option<Rc<Claims>>,
+    session: Option<Rc<OpenSession>>,
+    key_name: Option<Vec<u8>>,
+    user: Option<Vec<u8>>,
+}
+
+impl Identities {
+    pub fn new(
+        request: &ClientRequest<'_>,
+        policy: &RoutePolicy,
+        accepted: &Accepted,
+        session: Option<Rc<OpenSession>>,
+    ) -> Self {
+        let auth = policy.authentication.api_key().filter(|_| accepted.api_key.is_some());
+        let key_name = auth.and_then(|auth| Some(request.headers().get(&auth.name_field)?.as_bytes().into()));
+        let user = accepted.user.as_ref().map(|user| user.name.clone());
+        Self { claims: accepted.claims.clone(), session, key_name, user }
+    }
+
+    /// Empty if no rule has verified it.
+    fn value(&self, credential: &Credential) -> Cow<'_, [u8]> {
+        let value = match credential {
+            Credential::Claim(name) => {
+                self.claims.as_ref().map(|it| it.values(name).join(",").into_bytes().into())
+            }
+            Credential::Login => self.session.as_ref().map(|it| Vec::from(it.subject()).into()),
+            Credential::ApiKey => self.key_name.as_deref().map(Cow::from),
+            Credential::User => self.user.as_deref().map(Cow::from),
+        };
+        value.unwrap_or_default()
+    }
+}
+
+/// Whether the route has a rule for `credential`. Otherwise its Gateway has.
+fn verifies(policy: &RoutePolicy, credential: &Credential) -> bool {
+    let rules = &policy.authentication;
+    match credential {
+        Credential::Claim(_) => rules.token().is_some(),
+        Credential::Login => rules.oidc().is_some(),
+        Credential::ApiKey => rules.api_key().is_some(),
+        Credential::User => rules.password().is_some(),
+    }
+}
+
+/// Counts the request for all limits that need no credentials of the route. Returns a slot if concurrent requests are limited.
 #[inline(never)]
 pub fn admit(
     request: &ClientRequest<'_>,
@@ -56,7 +103,10 @@ pub fn admit(
         LimitKey::Certificate => {
             Some(certificate.as_ref().and_then(|it| it.verified_subject()).unwrap_or_default().into())
         }
-        LimitKey::Credential(_) => None,
+        LimitKey::Credential(credential) if verifies(&route.policy, credential) => None,
+        LimitKey::Credential(credential) => {
+            Some(context.filtering.as_ref().map(|it| it.identities.value(credential)).unwrap_or_default())
+        }
     };
     charge(request, route, limits, value_of, context)?;
     Refusal::check_work()?;
@@ -67,24 +117,13 @@ pub fn admit(
 pub fn admit_credentials(
     request: &ClientRequest<'_>,
     route: &Route,
-    accepted: &Accepted,
-    session: Option<&OpenSession>,
+    identities: &Identities,
     context: &RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
-    let policy = &route.policy;
     let Some(limits) = limits_of(request, route) else { return Ok(()) };
-    let value_of = |key: &LimitKey| {
-        let LimitKey::Credential(credential) = key else { return None };
-        let value: Option<Vec<u8>> = match credential {
-            Credential::Claim(name) => accepted.claims.as_ref().map(|it| it.values(name).join(",").into()),
-            Credential::Login => session.map(|it| it.subject().into()),
-            Credential::ApiKey => {
-                let auth = policy.authentication.api_key().filter(|_| accepted.api_key.is_some());
-                auth.and_then(|auth| Some(request.headers().get(&auth.name_field)?.as_bytes().into()))
-            }
-            Credential::User => accepted.user.as_ref().map(|user| user.name.clone()),
-        };
-        Some(value.unwrap_or_default().into())
+    let value_of = |key: &LimitKey| match key {
+        LimitKey::Credential(it) if verifies(&route.policy, it) => Some(identities.value(it)),
+        _ => None,
     };
     charge(request, route, limits, value_of, context)
 }

@@ -86,7 +86,15 @@ async fn with_provider(
         )
     {
         match renewal::renew(pipeline, login, request.host().unwrap_or_default(), open.clone()).await {
-            Ok(Renewed { session, cookies }) => {
+            Ok(Renewed { session, cookies, may_have_raced }) => {
+                // A page loses nothing by going through the provider.
+                if may_have_raced
+                    && !is_navigation(request)
+                    && let Some(redirect) = renewal::repeat(request).await
+                {
+                    context.login_role = LoginRole::Responds;
+                    return RuleOutcome::Unavailable(redirect);
+                }
                 found = judge(request, login, session);
                 if let Some(cookies) = cookies {
                     context.filtering.get_or_insert_default().renewed.push(cookies);

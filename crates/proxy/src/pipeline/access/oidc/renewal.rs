@@ -2,31 +2,38 @@
 //!
 //! Replicas share no state, and a provider may accept a refresh token only once. So they take turns: the one that got
 //! the tokens renews them after half of their validity, and each other one at a time of its own in the last quarter.
-//! For an active user, the next cookie arrives before a second replica tries.
+//! For an active user, the next cookie arrives before a second replica tries. After a pause it is every replica's
+//! turn, and the one that loses has the browser [`repeat`] its request with the cookie of the winner.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use http::{HeaderValue, StatusCode};
 use portcullis_base::clock;
 use portcullis_snapshot::oidc::OidcLogin;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
 use tokio::task::spawn_local;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::cache::OpenSession;
 use super::exchange::{Exchange, TokenFailure};
 use super::session::{self, Session, Tokens};
-use super::{sharing, user};
+use super::{SEC_FETCH_MODE, sharing, user};
 use crate::exchange::renewals::{Key, Renewal, RenewedCookies};
+use crate::pipeline::accel::Redirected;
 use crate::pipeline::providers;
+use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
+use crate::pipeline::responses;
 use crate::pipeline::shared::Pipeline;
 
 /// How long a request waits for the provider. After that, it passes with the session that it has.
 const MAX_WAIT: Duration = Duration::from_secs(5);
+/// The time for the backend of another replica to respond.
+const HEAD_START: Duration = Duration::from_secs(1);
 /// Renewals of a worker that wait for a provider. A namespace gets 256.
 const MAX_WAITING: usize = 320;
 /// Remembered renewals through which an outdated cookie leads to the current session.
@@ -36,6 +43,18 @@ pub struct Renewed {
     /// `None` if the provider has ended it.
     pub session: Option<Rc<OpenSession>>,
     pub cookies: Option<RenewedCookies>,
+    /// The provider refused the token while this request waited. Another replica can have used it a moment ago.
+    pub may_have_raced: bool,
+}
+
+impl Renewed {
+    fn valid(session: Rc<OpenSession>, cookies: Option<RenewedCookies>) -> Self {
+        Self { session: Some(session), cookies, may_have_raced: false }
+    }
+
+    fn ended(may_have_raced: bool) -> Self {
+        Self { session: None, cookies: None, may_have_raced }
+    }
 }
 
 /// Whether it is the turn of `replica` to renew tokens that are valid for `validity` seconds.
@@ -61,7 +80,7 @@ pub async fn renew(
         let (now, Some(tokens)) = (clock::seconds(), &open.session.tokens) else { break };
         let validity = tokens.validity(client);
         if !is_due(tokens, validity, renewals.replica, now) {
-            return Ok(Renewed { session: Some(open), cookies });
+            return Ok(Renewed::valid(open, cookies));
         }
         if renewals.has_ended(lineage(login, host, &open.session)) {
             break;
@@ -71,7 +90,7 @@ pub async fn renew(
         let (mut pending, sender) = renewals.join(key(login, host, tokens), size, now);
         if let Some(sender) = sender {
             let Some(slot) = pipeline.renewing.take(&client.provider.namespace, 1, MAX_WAITING) else {
-                return if is_overdue { Err(busy()) } else { Ok(Renewed { session: Some(open), cookies }) };
+                return if is_overdue { Err(busy()) } else { Ok(Renewed::valid(open, cookies)) };
             };
             let attempt = attempt(pipeline.clone(), logins.clone(), host.into(), open.session.clone());
             // The provider replaces the token even if the client leaves.
@@ -82,13 +101,14 @@ pub async fn renew(
                 drop(slot);
             });
         }
+        let waits = pending.borrow().is_none();
         let outcome = timeout(MAX_WAIT, pending.wait_for(Option::is_some)).await;
         let sealed = match outcome.ok().and_then(|it| it.ok()?.clone()) {
             Some(Renewal::Granted(sealed)) => sealed,
-            Some(Renewal::Refused) if is_overdue => break,
+            Some(Renewal::Refused) if is_overdue => return Ok(Renewed::ended(waits)),
             // Another replica can have used the token, and the browser is about to get its cookie.
             Some(Renewal::Refused | Renewal::Unreachable(_)) | None => {
-                return Ok(Renewed { session: Some(open), cookies });
+                return Ok(Renewed::valid(open, cookies));
             }
         };
         let Some(next) = pipeline.sessions.open_sealed(sealed.as_bytes(), client, host) else { break };
@@ -99,7 +119,18 @@ pub async fn renew(
         });
         open = next;
     }
-    Ok(Renewed { session: None, cookies: None })
+    Ok(Renewed::ended(false))
+}
+
+/// A redirect to the same URL, which arrives after the response of another replica. `None` unless a browser follows it.
+pub async fn repeat(request: &ClientRequest<'_>) -> Option<Box<Refusal>> {
+    let is_of_browser = request.headers().get(SEC_FETCH_MODE).is_some_and(|mode| mode != "websocket");
+    let is_visitor = request.visitor().connection.subrequest.is_none()
+        && request.head().extensions().get::<Redirected>().is_none();
+    let target = request.uri().path_and_query().filter(|_| is_of_browser && is_visitor)?;
+    let location = HeaderValue::try_from(request.origin_url() + target.as_str()).ok()?;
+    sleep(HEAD_START).await;
+    Some(Refusal::ready(responses::redirect(StatusCode::TEMPORARY_REDIRECT, location), Reason::SignIn))
 }
 
 /// At a logout: no earlier cookie of the session leads to a current one any more.
