@@ -7,8 +7,8 @@ pub use portcullis_ca::fuzz::{root_bundle, signing_request};
 pub use portcullis_certs::fuzz::{ocsp_response, pem_pair, revocation_list};
 pub use portcullis_net::fuzz::proxy_header;
 pub use portcullis_proxy::fuzz::{
-    check_response, chunked_body, http2_frames, http3_frames, login_request, passwords, qpack_block,
-    request_head,
+    backend_frames, check_response, chunked_body, http2_frames, http3_frames, login_request, passwords,
+    qpack_block, request_head,
 };
 pub use portcullis_snapshot::fuzz::path;
 pub use portcullis_sources::fuzz::{manifests, renewal_info};
@@ -52,6 +52,7 @@ mod tests {
                 chunked_body,
                 check_response,
                 http2_frames,
+                backend_frames,
                 http3_frames,
                 login_request,
                 qpack_block,

@@ -93,3 +93,8 @@ pub fn request_head(bytes: &[u8]) {
         }
     }
 }
+
+/// Frames of an HTTP/2 backend.
+pub fn backend_frames(bytes: &[u8]) {
+    crate::upstream::multiplexed::fuzz::backend_frames(bytes);
+}

@@ -3,21 +3,23 @@
 //!
 //! Malformed requests are returned as [`HeadFault`] or reset the stream. Flow-control windows and the [`budget`] for
 //! control frames limit the resources that a client can use.
+//!
+//! The client for backends (`upstream::multiplexed`) shares the frames, HPACK and the windows.
 
 mod budget;
 mod config;
 mod connection;
 mod delivery;
-mod flow;
-mod frame;
+pub(crate) mod flow;
+pub(crate) mod frame;
 mod handles;
 pub mod hpack;
 mod inbox;
-mod output;
+pub(crate) mod output;
 pub(crate) mod priority;
 mod receive;
 mod request;
-mod settings;
+pub(crate) mod settings;
 mod state;
 mod stream;
 #[cfg(test)]
@@ -28,5 +30,6 @@ pub use config::{Config, ReceiveLimits, Windows};
 pub use connection::{End, Http2Connection, Request};
 pub use frame::{ErrorCode, Reset, Violation};
 pub use handles::{RequestStream, ResponseStream};
-pub(crate) use request::{FieldCollector, Kind as BlockKind};
+pub(crate) use request::{FieldCollector, Kind as BlockKind, parse_length};
 pub use request::{HeadFault, RequestHead};
+pub(crate) use stream::watch;

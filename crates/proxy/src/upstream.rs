@@ -16,7 +16,7 @@ mod head;
 mod http1;
 mod http2;
 mod idle;
-mod multiplexed;
+pub(crate) mod multiplexed;
 mod pieces;
 pub mod pool;
 mod pools;
@@ -405,11 +405,7 @@ impl Upstream {
         };
         let lease = pools.http2.lease(key, upload, policy.connect_timeout, may_use, connect).await?;
         let scheme = if key.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-        let outcome = http2::send(lease, head, scheme, body, &attempt.patience).await;
-        if outcome.as_ref().is_err_and(UpstreamError::has_closed_connection) {
-            pools.http2.isolate(key);
-        }
-        outcome
+        http2::send(lease, head, &scheme, body, &attempt.patience).await
     }
 
     async fn connect_http2(&self, key: &PoolKey) -> Result<Rc<SharedConnection>, UpstreamError> {

@@ -1,5 +1,6 @@
-//! Frame headers and error codes (RFC 9113, sections 4.1, 6 and 7).
+//! Frames and error codes (RFC 9113, sections 4.1, 6 and 7).
 
+pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub const HEAD: usize = 9;
 /// Default of SETTINGS_MAX_FRAME_SIZE. Used in both directions.
 pub const MAX_PAYLOAD: usize = 16 * 1024;
@@ -49,6 +50,60 @@ impl FrameHeader {
     }
 }
 
+/// Header and payload of a frame, and the input after it.
+type WholeFrame<'a> = (FrameHeader, &'a [u8], &'a [u8]);
+
+/// Returns the first frame of `input` if it is complete.
+#[inline]
+pub fn split(input: &[u8]) -> Result<Option<WholeFrame<'_>>, Violation> {
+    let Some((head, rest)) = input.split_first_chunk() else { return Ok(None) };
+    let head = checked(FrameHeader::parse(*head))?;
+    Ok(rest.split_at_checked(head.length).map(|(payload, rest)| (head, payload, rest)))
+}
+
+#[inline]
+pub fn checked(head: FrameHeader) -> Result<FrameHeader, Violation> {
+    if head.length > MAX_PAYLOAD {
+        return Err(Violation::size("frame too large"));
+    }
+    Ok(head)
+}
+
+/// Removes the padding.
+#[inline]
+pub fn unpadded(head: FrameHeader, payload: &[u8]) -> Result<&[u8], Violation> {
+    if !head.has(PADDED) {
+        return Ok(payload);
+    }
+    let unpadded = payload.split_first().and_then(|(padding, rest)| {
+        let length = rest.len().checked_sub(usize::from(*padding))?;
+        rest.get(..length)
+    });
+    unpadded.ok_or(Violation::protocol("padding longer than the payload"))
+}
+
+/// Returns the stream ID with which `payload` starts.
+#[inline]
+pub fn stream_id(payload: &[u8]) -> Option<u32> {
+    number(payload.get(..4)?).map(|stream| stream & (u32::MAX >> 1))
+}
+
+#[inline]
+pub fn number(payload: &[u8]) -> Option<u32> {
+    payload.try_into().ok().map(u32::from_be_bytes)
+}
+
+/// The header block in a HEADERS frame, and the stream that its priority depends on.
+#[inline]
+pub fn header_fragment(head: FrameHeader, payload: &[u8]) -> Result<(&[u8], Option<u32>), Violation> {
+    let fragment = unpadded(head, payload)?;
+    if !head.has(WITH_PRIORITY) {
+        return Ok((fragment, None));
+    }
+    let parts = fragment.split_at_checked(5).map(|(priority, rest)| (rest, stream_id(priority)));
+    parts.ok_or(Violation::size("HEADERS frame too short for its priority"))
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ErrorCode(pub u32);
 
@@ -71,7 +126,7 @@ impl ErrorCode {
 #[error("the stream was reset with error code {}", .0.0)]
 pub struct Reset(pub ErrorCode);
 
-/// Connection error. The client gets a GOAWAY.
+/// Connection error. The peer gets a GOAWAY.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
 pub struct Violation {

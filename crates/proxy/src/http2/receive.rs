@@ -1,14 +1,15 @@
 //! Processes frames from the client.
 
 use super::config::ReceiveLimits;
-use super::frame::{self, ErrorCode, FrameHeader, HEAD, MAX_PAYLOAD, Violation};
+use super::frame::{
+    self, ErrorCode, FrameHeader, HEAD, MAX_PAYLOAD, PREFACE, Violation, checked, number, stream_id, unpadded,
+};
 use super::hpack::Decoder;
 use super::priority::{self, Updates};
 use super::request::{FieldCollector, HeadFault, Kind, RequestHead};
 use super::settings;
 use super::state::Http2State;
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Payload of the PING that follows the first GOAWAY of a graceful shutdown.
 pub const SHUTDOWN_PING: [u8; 8] = *b"farewell";
 
@@ -90,7 +91,7 @@ impl Receiver {
     /// Processes frames from `input` until one opens a stream. Removes them from `input`.
     pub fn read(&mut self, input: &mut &[u8], state: &mut Http2State) -> Result<Option<Opened>, Violation> {
         while !input.is_empty() {
-            let whole = if self.greeted && self.partial.is_empty() { split_frame(input)? } else { None };
+            let whole = if self.greeted && self.partial.is_empty() { frame::split(input)? } else { None };
             let opened = match whole {
                 Some((head, payload, rest)) => {
                     *input = rest;
@@ -203,15 +204,7 @@ impl Receiver {
         if head.stream.is_multiple_of(2) {
             return Err(Violation::protocol("invalid stream ID: must be odd"));
         }
-        let mut fragment = unpadded(head, payload)?;
-        let mut depends_on = None;
-        if head.has(frame::WITH_PRIORITY) {
-            let (priority, rest) = fragment
-                .split_at_checked(5)
-                .ok_or(Violation::size("HEADERS frame too short for its priority"))?;
-            depends_on = stream_id(priority);
-            fragment = rest;
-        }
+        let (fragment, depends_on) = frame::header_fragment(head, payload)?;
         let ends_stream = head.has(frame::END_STREAM);
         let opened = if head.has(frame::END_HEADERS) {
             self.finish_block(head.stream, ends_stream, fragment, state)?
@@ -259,9 +252,7 @@ impl Receiver {
         self.blocks += 1;
         let kind = if id > self.newest { Kind::Request } else { Kind::Trailers };
         let mut fields = FieldCollector::new(kind, self.config.header_bytes as usize);
-        self.decoder
-            .decode(block, |field, size| fields.add(field, size))
-            .map_err(|_| Violation::new(ErrorCode::COMPRESSION_ERROR, "invalid header block"))?;
+        self.decoder.decode(block, |field, size| fields.add(field, size))?;
         if kind == Kind::Trailers {
             trailers(id, ends_stream, fields, state)?;
             return Ok(None);
@@ -416,35 +407,6 @@ impl Receiver {
     }
 }
 
-/// Header and payload of a frame, and the input after it.
-type WholeFrame<'a> = (FrameHeader, &'a [u8], &'a [u8]);
-
-/// Returns the first frame of `input` if it is complete.
-fn split_frame(input: &[u8]) -> Result<Option<WholeFrame<'_>>, Violation> {
-    let Some((head, rest)) = input.split_first_chunk() else { return Ok(None) };
-    let head = checked(FrameHeader::parse(*head))?;
-    Ok(rest.split_at_checked(head.length).map(|(payload, rest)| (head, payload, rest)))
-}
-
-fn checked(head: FrameHeader) -> Result<FrameHeader, Violation> {
-    if head.length > MAX_PAYLOAD {
-        return Err(Violation::size("frame too large"));
-    }
-    Ok(head)
-}
-
-/// Removes the padding.
-fn unpadded(head: FrameHeader, payload: &[u8]) -> Result<&[u8], Violation> {
-    if !head.has(frame::PADDED) {
-        return Ok(payload);
-    }
-    let unpadded = payload.split_first().and_then(|(padding, rest)| {
-        let length = rest.len().checked_sub(usize::from(*padding))?;
-        rest.get(..length)
-    });
-    unpadded.ok_or(Violation::protocol("padding longer than the payload"))
-}
-
 /// The priorities of RFC 7540 are only validated and otherwise ignored (RFC 9113, section 5.3.2).
 fn check_priority(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
     if head.stream == 0 {
@@ -456,15 +418,6 @@ fn check_priority(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> 
         state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
     }
     Ok(())
-}
-
-/// Returns the stream ID with which `payload` starts.
-fn stream_id(payload: &[u8]) -> Option<u32> {
-    number(payload.get(..4)?).map(|stream| stream & (u32::MAX >> 1))
-}
-
-fn number(payload: &[u8]) -> Option<u32> {
-    payload.try_into().ok().map(u32::from_be_bytes)
 }
 
 /// Handles DATA for a closed stream.

@@ -136,7 +136,7 @@ impl FieldCollector {
                 self.headers.insert(UPGRADE, protocol);
                 std::mem::replace(&mut self.protocol, true)
             }
-            Field::Header(..) | Field::Padded(..) | Field::Malformed(_) => true,
+            Field::Status(_) | Field::Header(..) | Field::Padded(..) | Field::Malformed(_) => true,
         };
         (!repeated).then_some(())
     }
@@ -195,7 +195,7 @@ impl FieldCollector {
 }
 
 /// Accepts up to 18 decimal digits.
-fn parse_length(value: &[u8]) -> Option<u64> {
+pub fn parse_length(value: &[u8]) -> Option<u64> {
     let digits = !value.is_empty() && value.len() <= 18 && value.iter().all(u8::is_ascii_digit);
     std::str::from_utf8(value).ok().filter(|_| digits)?.parse().ok()
 }

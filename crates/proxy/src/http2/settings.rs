@@ -2,17 +2,21 @@
 
 use super::config::{Config, DEFAULT_WINDOW};
 use super::frame::{self, ErrorCode, FrameHeader, Violation};
+use super::output::Output;
 use super::state::Http2State;
 
-const HEADER_TABLE_SIZE: u16 = 1;
-const ENABLE_PUSH: u16 = 2;
-const MAX_CONCURRENT_STREAMS: u16 = 3;
-const INITIAL_WINDOW_SIZE: u16 = 4;
+pub const HEADER_TABLE_SIZE: u16 = 1;
+pub const ENABLE_PUSH: u16 = 2;
+pub const MAX_CONCURRENT_STREAMS: u16 = 3;
+pub const INITIAL_WINDOW_SIZE: u16 = 4;
 const MAX_FRAME_SIZE: u16 = 5;
-const MAX_HEADER_LIST_SIZE: u16 = 6;
+pub const MAX_HEADER_LIST_SIZE: u16 = 6;
 const ENABLE_CONNECT_PROTOCOL: u16 = 8;
 /// RFC 9218, section 2.1.
 const NO_RFC7540_PRIORITIES: u16 = 9;
+
+/// An identifier and its value.
+type Setting = (u16, u32);
 
 /// Sends the settings of the server.
 pub fn announce(config: &Config, state: &mut Http2State) {
@@ -22,59 +26,66 @@ pub fn announce(config: &Config, state: &mut Http2State) {
         (MAX_HEADER_LIST_SIZE, config.limits.header_bytes),
         (NO_RFC7540_PRIORITIES, 1),
     ];
-    let mut payload = Vec::new();
     let extended_connect = config.extended_connect.then_some((ENABLE_CONNECT_PROTOCOL, 1));
-    for (setting, value) in settings.into_iter().chain(extended_connect) {
-        payload.extend(setting.to_be_bytes());
-        payload.extend(value.to_be_bytes());
-    }
-    state.output.frame(frame::SETTINGS, 0, 0, &payload);
-    if let Some(growth @ 1..) = config.connection_window().checked_sub(DEFAULT_WINDOW) {
-        state.output.frame(frame::WINDOW_UPDATE, 0, 0, &growth.to_be_bytes());
-    }
+    write(settings.into_iter().chain(extended_connect), config.connection_window(), &mut state.output);
 }
 
 /// Applies and acknowledges the settings of the client.
 pub fn apply(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
-    if head.stream != 0 {
-        return Err(Violation::protocol("SETTINGS with a stream ID"));
-    }
-    if head.has(frame::ACK) {
+    let Some(settings) = read(head, payload)? else {
         state.path.answered();
-        return if payload.is_empty() {
-            Ok(())
-        } else {
-            Err(Violation::size("SETTINGS acknowledgement with a payload"))
-        };
-    }
-    let (settings, []) = payload.as_chunks::<6>() else {
-        return Err(Violation::size("invalid length of SETTINGS"));
+        return Ok(());
     };
-    for [a, b, value @ ..] in settings {
-        let value = u32::from_be_bytes(*value);
-        match u16::from_be_bytes([*a, *b]) {
-            HEADER_TABLE_SIZE => state.encoder.set_limit(value),
-            ENABLE_PUSH if value > 1 => {
-                return Err(Violation::protocol("SETTINGS_ENABLE_PUSH must be 0 or 1"));
-            }
-            ENABLE_CONNECT_PROTOCOL if value > 1 => {
-                return Err(Violation::protocol("SETTINGS_ENABLE_CONNECT_PROTOCOL must be 0 or 1"));
-            }
-            INITIAL_WINDOW_SIZE if value > u32::MAX >> 1 => {
-                let what = "SETTINGS_INITIAL_WINDOW_SIZE is too large";
-                return Err(Violation::new(ErrorCode::FLOW_CONTROL_ERROR, what));
-            }
-            INITIAL_WINDOW_SIZE => state.change_window(value)?,
-            MAX_FRAME_SIZE if !(1 << 14..1 << 24).contains(&value) => {
-                return Err(Violation::protocol("SETTINGS_MAX_FRAME_SIZE is out of range"));
-            }
-            NO_RFC7540_PRIORITIES if value > 1 => {
-                return Err(Violation::protocol("SETTINGS_NO_RFC7540_PRIORITIES must be 0 or 1"));
-            }
+    for setting in settings {
+        match setting? {
+            (HEADER_TABLE_SIZE, size) => state.encoder.set_limit(size),
+            (INITIAL_WINDOW_SIZE, size) => state.change_window(size)?,
             // The server does not use the others.
             _ => {}
         }
     }
     state.output.frame(frame::SETTINGS, frame::ACK, 0, &[]);
     Ok(())
+}
+
+/// Writes the first frames of a connection.
+pub fn write(settings: impl IntoIterator<Item = Setting>, connection_window: u32, output: &mut Output) {
+    let mut payload = Vec::new();
+    for (setting, value) in settings {
+        payload.extend(setting.to_be_bytes());
+        payload.extend(value.to_be_bytes());
+    }
+    output.frame(frame::SETTINGS, 0, 0, &payload);
+    if let Some(growth @ 1..) = connection_window.checked_sub(DEFAULT_WINDOW) {
+        output.frame(frame::WINDOW_UPDATE, 0, 0, &growth.to_be_bytes());
+    }
+}
+
+/// `None` for an acknowledgement.
+pub fn read(
+    head: FrameHeader,
+    payload: &[u8],
+) -> Result<Option<impl Iterator<Item = Result<Setting, Violation>>>, Violation> {
+    match payload.as_chunks::<6>() {
+        _ if head.stream != 0 => Err(Violation::protocol("SETTINGS with a stream ID")),
+        ([], []) if head.has(frame::ACK) => Ok(None),
+        _ if head.has(frame::ACK) => Err(Violation::size("SETTINGS acknowledgement with a payload")),
+        (settings, []) => Ok(Some(settings.iter().map(checked))),
+        _ => Err(Violation::size("invalid length of SETTINGS")),
+    }
+}
+
+fn checked([a, b, value @ ..]: &[u8; 6]) -> Result<Setting, Violation> {
+    match (u16::from_be_bytes([*a, *b]), u32::from_be_bytes(*value)) {
+        (ENABLE_PUSH | ENABLE_CONNECT_PROTOCOL | NO_RFC7540_PRIORITIES, 2..) => {
+            Err(Violation::protocol("a setting that is a switch must be 0 or 1"))
+        }
+        (INITIAL_WINDOW_SIZE, size) if size > u32::MAX >> 1 => {
+            Err(Violation::new(ErrorCode::FLOW_CONTROL_ERROR, "SETTINGS_INITIAL_WINDOW_SIZE is too large"))
+        }
+        (MAX_FRAME_SIZE, size) if !(1 << 14..1 << 24).contains(&size) => {
+            Err(Violation::protocol("SETTINGS_MAX_FRAME_SIZE is out of range"))
+        }
+        setting => Ok(setting),
+    }
 }

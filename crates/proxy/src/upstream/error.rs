@@ -11,9 +11,11 @@ use portcullis_telemetry::reasons::{Cause, Reason};
 use portcullis_tls::client::{ClientTlsError, fault_in};
 use rustix::io::Errno;
 
+use super::multiplexed::error::Http2Error;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::Exhausted;
 use crate::exchange::chunked::ChunkError;
+use crate::http2::ErrorCode;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}")]
@@ -116,29 +118,20 @@ impl UpstreamError {
 
     /// Whether a backend has ended a used connection in order, before it accepted this request.
     pub fn is_handover(&self) -> bool {
-        let cause = self.http2_cause();
-        let is_graceful =
-            |cause: &h2::Error| cause.is_go_away() && cause.reason() == Some(h2::Reason::NO_ERROR);
-        self.is_stale && self.retry == Retry::Safe && cause.is_some_and(is_graceful)
-    }
-
-    /// Whether the h2 crate has closed the connection because of an invalid response, possibly to another request.
-    pub fn has_closed_connection(&self) -> bool {
-        let cause = self.http2_cause();
-        let is_error = |cause: &h2::Error| cause.reason() != Some(h2::Reason::NO_ERROR);
-        cause.is_some_and(|cause| cause.is_go_away() && cause.is_library() && is_error(cause))
+        let is_graceful = matches!(self.http2_cause(), Some(Http2Error::GoAway(ErrorCode::NO_ERROR)));
+        self.is_stale && self.retry == Retry::Safe && is_graceful
     }
 
     /// Marks the end of a connection as stale, if the connection was reused.
     pub fn on_connection(mut self, is_reused: bool) -> Self {
         let cause = self.http2_cause();
         let has_ended = matches!(self.reason, FailureReason::Closed | FailureReason::SendFailed)
-            || cause.is_some_and(|cause| cause.is_go_away() || cause.is_io());
+            || cause.is_some_and(Http2Error::is_of_connection);
         self.is_stale = is_reused && has_ended && self.retry != Retry::Never;
         self
     }
 
-    fn http2_cause(&self) -> Option<&h2::Error> {
+    fn http2_cause(&self) -> Option<&Http2Error> {
         self.source.as_deref()?.downcast_ref()
     }
 }

@@ -6,7 +6,6 @@
 pub mod body;
 mod exchange;
 mod head_size;
-mod received;
 mod request;
 mod send;
 #[cfg(test)]

@@ -1,13 +1,19 @@
 //! Shared HTTP/2 connections, for requests to backends and for HBONE tunnels.
 //!
-//! They use the h2 crate. Each connection has its own task on the worker that opened it. A new stream gets a
+//! Each connection has its own task on the worker that opened it. A new stream gets a
 //! connection on which it does not have to wait for other streams.
 
+mod activity;
 pub mod connection;
-mod cork;
-mod frames;
+mod driver;
+pub mod error;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
 pub mod lease;
-mod receiving;
+mod receive;
+pub mod response;
+mod state;
+mod stream;
 #[cfg(test)]
 mod tests;
 pub mod windows;
@@ -21,16 +27,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ahash::AHashMap;
-use portcullis_net::deadlines::{Deadlines, Tick};
+use portcullis_net::deadlines::Deadlines;
 use portcullis_settings::dialect::Lifetime;
 
 use self::connection::SharedConnection;
 use self::lease::Lease;
 use self::windows::UploadSize;
 use super::error::{UpstreamError, connect_timeout};
-
-/// How long the connections to a backend carry one stream each, after it sent a response that closed one.
-const ISOLATION: Duration = Duration::from_secs(60);
 
 /// The connections of a worker, by destination `K`.
 pub struct MultiplexedPool<K> {
@@ -47,13 +50,6 @@ struct Host {
     dialing: tokio::sync::Mutex<()>,
     /// Number of connections so far.
     established: Cell<u64>,
-    isolated_at: Cell<Option<Tick>>,
-}
-
-impl Host {
-    fn is_isolated(&self, now: Tick) -> bool {
-        self.isolated_at.get().is_some_and(|start| now.since(start) < ISOLATION)
-    }
 }
 
 impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
@@ -83,11 +79,7 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
             let mut connections = host.connections.borrow_mut();
             // One that has outlived its time closes with its last stream.
             connections.retain(|it| it.is_open() && !it.has_outlived(self.lifetime.get()));
-            let now = self.deadlines.now();
-            let may_share = !host.is_isolated(now);
-            let is_free =
-                |it: &SharedConnection| it.has_room(upload) && (may_share || it.idle(now).is_some());
-            let free = connections.iter().find(|it| is_free(it) && may_use(it))?;
+            let free = connections.iter().find(|it| it.has_room(upload) && may_use(it))?;
             Some(Lease::take(free.clone(), upload))
         };
         if let Some(lease) = find() {
@@ -124,11 +116,6 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
         .await
     }
 
-    /// Gives each new stream to `key` a connection without other streams, for some time.
-    pub fn isolate(&self, key: &K) {
-        self.host(key).isolated_at.set(Some(self.deadlines.now()));
-    }
-
     /// Closes connections that were idle for too long, and removes closed ones.
     pub fn sweep(&self) {
         let now = self.deadlines.now();
@@ -137,7 +124,7 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
             connections.retain(|connection| {
                 connection.is_open() && connection.idle(now).is_none_or(|idle| idle < self.idle_timeout.get())
             });
-            !connections.is_empty() || Rc::strong_count(host) > 1 || host.is_isolated(now)
+            !connections.is_empty() || Rc::strong_count(host) > 1
         });
     }
 

@@ -5,9 +5,6 @@ use std::mem;
 
 use bytes::{Bytes, BytesMut};
 
-/// Smaller pieces are copied: each would need a handle, and could keep a read buffer of 120 KiB allocated.
-const SMALL: usize = 8 << 10;
-
 #[derive(Clone, Default)]
 pub struct Pieces {
     large: VecDeque<Bytes>,
@@ -17,6 +14,9 @@ pub struct Pieces {
 }
 
 impl Pieces {
+    /// Smaller pieces are copied: each would need a handle, and could keep a read buffer of 120 KiB allocated.
+    pub const SHARED: usize = 8 << 10;
+
     /// In bytes.
     pub fn len(&self) -> usize {
         self.length
@@ -26,11 +26,16 @@ impl Pieces {
         self.length == 0
     }
 
-    pub fn push(&mut self, data: &Bytes) {
+    pub fn copy(&mut self, data: &[u8]) {
         self.length += data.len();
-        if data.len() < SMALL {
-            return self.small.extend_from_slice(data);
+        self.small.extend_from_slice(data);
+    }
+
+    pub fn push(&mut self, data: &Bytes) {
+        if data.len() < Self::SHARED {
+            return self.copy(data);
         }
+        self.length += data.len();
         if !self.small.is_empty() {
             self.large.push_back(mem::take(&mut self.small).freeze());
         }
@@ -53,13 +58,13 @@ mod tests {
 
     #[test]
     fn small_pieces_are_merged_and_large_ones_shared() {
-        let (buffer, large) = (Bytes::from(vec![b'a'; 100_000]), Bytes::from(vec![b'b'; SMALL]));
+        let (buffer, large) = (Bytes::from(vec![b'a'; 100_000]), Bytes::from(vec![b'b'; Pieces::SHARED]));
         let mut pieces = Pieces::default();
         for piece in [buffer.slice(..1), buffer.slice(..2), large.clone(), Bytes::new(), buffer.slice(..1)] {
             pieces.push(&piece);
         }
         assert!(buffer.is_unique() && !large.is_unique());
-        assert_eq!(pieces.len(), SMALL + 4);
+        assert_eq!(pieces.len(), Pieces::SHARED + 4);
         let popped: Vec<_> = std::iter::from_fn(|| pieces.pop()).collect();
         assert_eq!(popped, [&b"aaa"[..], &large, b"a"]);
     }

@@ -3,6 +3,7 @@
 //!
 //! The tunnels to a pod share [connections](super::multiplexed).
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -10,8 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use h2::{RecvStream, SendStream};
-use http::{Method, Request, StatusCode, Uri, Version};
+use http::{Method, StatusCode};
 use portcullis_net::buffers::limit_unsent;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::liveness::Probe;
@@ -21,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::error::{FailureReason, UpstreamError};
 use super::multiplexed::MultiplexedPool;
 use super::multiplexed::connection::SharedConnection;
+use super::multiplexed::error::Http2Error;
 use super::multiplexed::lease::Lease;
 use super::multiplexed::windows::UploadSize;
 use super::tcp::connect_address;
@@ -30,8 +31,6 @@ const HBONE_PORT: u16 = 15008;
 const STREAM_WINDOW: u32 = 512 * 1024;
 /// Idle timeout of a connection without tunnels.
 const IDLE: Duration = Duration::from_secs(60);
-/// Maximum DATA frame size.
-const CHUNK: usize = 16 * 1024;
 
 /// Tunnel connections of a worker.
 pub struct Tunnels {
@@ -45,14 +44,12 @@ struct Key {
     via: Via,
 }
 
-/// Byte stream through a tunnel.
+/// Byte stream through a tunnel. Dropping it resets the stream, so that the workload does not take the data for complete.
 pub struct BackendTunnel {
-    send: SendStream<Bytes>,
-    receive: RecvStream,
     /// Received, but not yet read.
     data: Bytes,
     finished: bool,
-    /// Bytes that were passed to h2.
+    /// In bytes.
     written: u64,
     pub(super) lease: Lease,
 }
@@ -93,20 +90,15 @@ impl Tunnels {
 
 impl BackendTunnel {
     async fn open(mut lease: Lease, target: SocketAddr) -> Result<Self, UpstreamError> {
-        let authority = Uri::builder().authority(target.to_string()).build();
-        let mut request = Request::new(());
-        *request.method_mut() = Method::CONNECT;
-        *request.uri_mut() =
-            authority.map_err(|error| UpstreamError::new(FailureReason::Http2).caused_by(error))?;
-        *request.version_mut() = Version::HTTP_2;
-        let (response, send) = lease.open(request).map_err(failed)?;
-        let response = response.await.map_err(failed)?;
+        let authority = target.to_string();
+        let opened = lease.open(&Method::CONNECT, |encoder, output| {
+            encoder.start_request(&Method::CONNECT, authority.as_bytes(), None, output);
+        });
+        opened.map_err(failed)?;
+        let response = poll_fn(|cx| lease.poll_head(cx)).await.map_err(failed)?;
         lease.connection.set_received();
-        match response.status() {
-            StatusCode::OK => {
-                let (receive, data) = (response.into_body(), Bytes::new());
-                Ok(Self { send, receive, data, finished: false, written: 0, lease })
-            }
+        match response.status {
+            StatusCode::OK => Ok(Self { data: Bytes::new(), finished: false, written: 0, lease }),
             StatusCode::SERVICE_UNAVAILABLE => Err(FailureReason::ConnectFailed.into()),
             _ => Err(FailureReason::TunnelRefused.into()),
         }
@@ -118,11 +110,11 @@ impl BackendTunnel {
     }
 }
 
-fn failed(error: h2::Error) -> UpstreamError {
+fn failed(error: Http2Error) -> UpstreamError {
     UpstreamError::new(FailureReason::Http2).caused_by(error)
 }
 
-fn broken(error: h2::Error) -> io::Error {
+fn broken(error: Http2Error) -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionReset, error)
 }
 
@@ -133,8 +125,8 @@ impl AsyncRead for BackendTunnel {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         while self.data.is_empty() {
-            match ready!(self.receive.poll_data(cx)) {
-                Some(data) => self.data = data.map_err(broken)?,
+            match ready!(self.lease.poll_data(cx)).map_err(broken)? {
+                Some(data) => self.data = data,
                 None => return Poll::Ready(Ok(())),
             }
             self.lease.connection.set_received();
@@ -142,9 +134,7 @@ impl AsyncRead for BackendTunnel {
         let length = self.data.len().min(buffer.remaining());
         buffer.put_slice(self.data.get(..length).unwrap_or_default());
         self.data.advance(length);
-        // Fails only if the stream has ended, which the next read shows.
-        let Self { lease, receive, .. } = &mut *self;
-        let _ = lease.release(receive, length);
+        self.lease.release(length);
         Poll::Ready(Ok(()))
     }
 }
@@ -155,16 +145,9 @@ impl AsyncWrite for BackendTunnel {
             return Poll::Ready(Ok(0));
         }
         self.lease.offer(self.written + data.len() as u64);
-        self.send.reserve_capacity(data.len().min(CHUNK));
-        while self.send.capacity() == 0 {
-            match ready!(self.send.poll_capacity(cx)) {
-                Some(room) => drop(room.map_err(broken)?),
-                None => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
-            }
-        }
-        let length = self.send.capacity().min(data.len()).min(CHUNK);
+        let length = ready!(self.lease.poll_room(cx)).map_err(broken)?.min(data.len());
         let part = Bytes::copy_from_slice(data.get(..length).unwrap_or_default());
-        self.send.send_data(part, false).map_err(broken)?;
+        self.lease.send(part, false).map_err(broken)?;
         self.written += length as u64;
         Poll::Ready(Ok(length))
     }
@@ -176,18 +159,9 @@ impl AsyncWrite for BackendTunnel {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !std::mem::replace(&mut self.finished, true) {
-            self.send.send_data(Bytes::new(), true).map_err(broken)?;
+            self.lease.send(Bytes::new(), true).map_err(broken)?;
         }
         Poll::Ready(Ok(()))
-    }
-}
-
-impl Drop for BackendTunnel {
-    fn drop(&mut self) {
-        // Without a reset, the workload would take the data for complete.
-        if !self.finished {
-            self.send.send_reset(h2::Reason::CANCEL);
-        }
     }
 }
 

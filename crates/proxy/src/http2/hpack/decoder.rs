@@ -5,6 +5,7 @@ use std::mem;
 
 use super::field::{Field, Name};
 use super::{TABLE_SIZE, huffman, static_table};
+use crate::http2::frame::{ErrorCode, Violation};
 
 /// Capacity of the text buffers that is kept between header blocks.
 const SPARE_TEXT: usize = 1024;
@@ -15,7 +16,7 @@ pub struct Decoder {
     /// Newest entry first, with sizes.
     table: VecDeque<(Field, usize)>,
     size: usize,
-    /// Difference between [`TABLE_SIZE`] and the table size that the client has set.
+    /// Difference between [`TABLE_SIZE`] and the table size that the peer has set.
     unused: usize,
     /// Buffers for Huffman-coded text.
     text: [Vec<u8>; 2],
@@ -24,6 +25,12 @@ pub struct Decoder {
 /// The header block is invalid. This is a connection error, because the tables of both sides no longer match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
+
+impl From<Malformed> for Violation {
+    fn from(_: Malformed) -> Self {
+        Self::new(ErrorCode::COMPRESSION_ERROR, "invalid header block")
+    }
+}
 
 impl Decoder {
     /// Calls `accept` for each field with its size.

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use portcullis_base::fields::{AsValue, Fields, Value};
 
 use super::{OVERHEAD, TABLE_SIZE, static_table};
@@ -51,7 +51,7 @@ impl Default for Encoder {
 }
 
 impl Encoder {
-    /// Sets the table size that the client allows.
+    /// Sets the table size that the peer allows.
     pub fn set_limit(&mut self, limit: u32) {
         let limit = TABLE_SIZE.min(limit as usize);
         if limit != self.limit {
@@ -75,6 +75,38 @@ impl Encoder {
         headers.iter().for_each(|(name, value)| self.field(name, value, output));
     }
 
+    /// Starts a block with the pseudo-header fields. `target` has the path and whether the scheme is `https`; CONNECT
+    /// has none.
+    pub fn start_request(
+        &mut self,
+        method: &Method,
+        authority: &[u8],
+        target: Option<(bool, &str)>,
+        output: &mut Vec<u8>,
+    ) {
+        // The numbers are those of the static table.
+        let literal = |name: u8, value: &[u8], output: &mut Vec<u8>| {
+            output.push(name);
+            string(value, output);
+        };
+        self.start(output);
+        match *method {
+            Method::GET => output.push(0x80 | 2),
+            Method::POST => output.push(0x80 | 3),
+            _ => literal(2, method.as_str().as_bytes(), output),
+        }
+        literal(1, authority, output);
+        if let Some((is_https, path)) = target {
+            output.push(0x80 | if is_https { 7 } else { 6 });
+            literal(4, path.as_bytes(), output);
+        }
+    }
+
+    /// Continues a block with a field that no table may hold.
+    pub fn secret_field(name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
+        literal(0x10, 4, name, value, output);
+    }
+
     pub fn encode_trailers(&mut self, trailers: &HeaderMap, output: &mut Vec<u8>) {
         self.start(output);
         trailers.iter().for_each(|(name, value)| self.field(name, value.as_value(), output));
@@ -89,7 +121,8 @@ impl Encoder {
         }
     }
 
-    fn field(&mut self, name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
+    /// Continues a block.
+    pub fn field(&mut self, name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
         let size = name.as_str().len() + value.len() + OVERHEAD;
         if value.is_sensitive() || value.len() > MAX_INDEXED || size > self.limit {
             return literal(if value.is_sensitive() { 0x10 } else { 0 }, 4, name, value, output);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, TE};
-use http::{HeaderName, HeaderValue, Method};
+use http::{HeaderName, HeaderValue, Method, StatusCode};
 
 use super::OVERHEAD;
 
@@ -15,10 +15,11 @@ pub enum Field {
     Path(Bytes),
     /// RFC 8441, section 4.
     Protocol(HeaderValue),
+    Status(StatusCode),
     Header(HeaderName, HeaderValue),
     /// Without the whitespace that was around the value.
     Padded(HeaderName, HeaderValue),
-    /// Makes the request malformed (RFC 9113, sections 8.2 and 8.3).
+    /// Makes the message malformed (RFC 9113, sections 8.2 and 8.3).
     Malformed(Name),
 }
 
@@ -29,8 +30,11 @@ pub enum Name {
     Authority,
     Path,
     Protocol,
+    Status,
     Header(HeaderName),
-    /// Name that is not allowed in requests, with its length.
+    /// Name with `"`, which some libraries send although it is no token; with its length.
+    Quoted(usize),
+    /// Any other name that is not allowed, with its length.
     Malformed(usize),
 }
 
@@ -42,11 +46,12 @@ impl Name {
             b":authority" => Self::Authority,
             b":path" => Self::Path,
             b":protocol" => Self::Protocol,
+            b":status" => Self::Status,
             b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => {
                 Self::Malformed(name.len())
             }
             // The only other character than those of a token that `from_lowercase` accepts.
-            _ if name.contains(&b'"') => Self::Malformed(name.len()),
+            _ if name.contains(&b'"') => Self::Quoted(name.len()),
             _ => HeaderName::from_lowercase(name).map_or(Self::Malformed(name.len()), Self::Header),
         }
     }
@@ -54,11 +59,11 @@ impl Name {
     fn len(&self) -> usize {
         match self {
             Self::Path => ":path".len(),
-            Self::Method | Self::Scheme => ":method".len(),
+            Self::Method | Self::Scheme | Self::Status => ":method".len(),
             Self::Authority => ":authority".len(),
             Self::Protocol => ":protocol".len(),
             Self::Header(name) => name.as_str().len(),
-            Self::Malformed(length) => *length,
+            Self::Quoted(length) | Self::Malformed(length) => *length,
         }
     }
 
@@ -77,7 +82,8 @@ impl Name {
             Self::Header(name) => {
                 text(value).map(|value| Field::Header(name.clone(), value)).or_else(|| padded(name, value))
             }
-            Self::Malformed(_) => None,
+            Self::Status => StatusCode::from_bytes(value).ok().map(Field::Status),
+            Self::Quoted(_) | Self::Malformed(_) => None,
         };
         (field.unwrap_or(Field::Malformed(self)), size)
     }
@@ -110,6 +116,7 @@ impl Field {
             Self::Authority(_) => Name::Authority,
             Self::Path(_) => Name::Path,
             Self::Protocol(_) => Name::Protocol,
+            Self::Status(_) => Name::Status,
             Self::Header(name, _) | Self::Padded(name, _) => Name::Header(name.clone()),
             Self::Malformed(name) => name.clone(),
         }

@@ -9,7 +9,18 @@ use super::field::{Field, Name};
 
 /// Number of entries. The dynamic table starts after them.
 pub const LENGTH: usize = 61;
+const FIRST_STATUS: usize = 8;
 const FIRST_HEADER: usize = 15;
+
+const STATUSES: [StatusCode; FIRST_HEADER - FIRST_STATUS] = [
+    StatusCode::OK,
+    StatusCode::NO_CONTENT,
+    StatusCode::PARTIAL_CONTENT,
+    StatusCode::NOT_MODIFIED,
+    StatusCode::BAD_REQUEST,
+    StatusCode::NOT_FOUND,
+    StatusCode::INTERNAL_SERVER_ERROR,
+];
 
 /// Names of the entries 15 to 61. Only [`ACCEPT_ENCODING`] also has a value.
 static NAMES: [HeaderName; LENGTH + 1 - FIRST_HEADER] = [
@@ -73,6 +84,9 @@ pub fn field(index: usize) -> Option<(Field, usize)> {
         5 => (Field::Path(Bytes::from_static(b"/index.html")), 5 + 11 + OVERHEAD),
         6 => (Field::Scheme, 7 + 4 + OVERHEAD),
         7 => (Field::Scheme, 7 + 5 + OVERHEAD),
+        _ if (FIRST_STATUS..FIRST_HEADER).contains(&index) => {
+            (Field::Status(*STATUSES.get(index - FIRST_STATUS)?), 7 + 3 + OVERHEAD)
+        }
         ACCEPT_ENCODING => {
             let value = HeaderValue::from_static("gzip, deflate");
             (Field::Header(header::ACCEPT_ENCODING, value), 15 + 13 + OVERHEAD)
@@ -87,8 +101,7 @@ pub fn name(index: usize) -> Option<Name> {
         2 | 3 => Name::Method,
         4 | 5 => Name::Path,
         6 | 7 => Name::Scheme,
-        // `:status`.
-        8..FIRST_HEADER => Name::Malformed(7),
+        FIRST_STATUS..FIRST_HEADER => Name::Status,
         TRANSFER_ENCODING => Name::Malformed(17),
         _ => Name::Header(NAMES.get(index.checked_sub(FIRST_HEADER)?)?.clone()),
     })
@@ -130,14 +143,5 @@ pub fn index_of(name: &HeaderName) -> Option<u8> {
 
 /// Returns the index of `:status` with this value.
 pub fn index_of_status(status: StatusCode) -> Option<u8> {
-    Some(match status.as_u16() {
-        200 => 8,
-        204 => 9,
-        206 => 10,
-        304 => 11,
-        400 => 12,
-        404 => 13,
-        500 => 14,
-        _ => return None,
-    })
+    STATUSES.iter().position(|known| *known == status).map(|place| (FIRST_STATUS + place) as u8)
 }

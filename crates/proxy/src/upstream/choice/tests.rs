@@ -174,7 +174,7 @@ fn with_one_of_four_broken_less_than_one_percent_fail_from_the_tenth_second() {
     }
 }
 
-/// The table in docs/backends.md. Each row has the mean of 40 runs.
+/// The table in ADR 63. Each row has the mean of 40 runs.
 #[test]
 fn a_light_load_delays_the_verdict() {
     let least = Mode::ByLoad(LoadBalance::LeastConnections);

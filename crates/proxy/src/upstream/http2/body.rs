@@ -3,46 +3,30 @@
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use h2::RecvStream;
-use http::HeaderMap;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::header::CONTENT_TYPE;
 use http_body::{Frame, SizeHint};
 
 use super::exchange::{Http2Exchange, explain};
-use super::received;
 use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::{Retry, UpstreamError};
-use crate::upstream::pieces::Pieces;
+use crate::upstream::multiplexed::error::Http2Error;
+use crate::upstream::multiplexed::response::ResponseHead;
 use crate::upstream::trailers::{strip_grpc_trailers, strip_trailers};
 
 pub struct Http2ResponseBody<B> {
-    exchange: Http2Exchange<B>,
-    receive: RecvStream,
-    /// Remaining bytes, if the backend sent a Content-Length. The h2 crate enforces it.
+    pub(super) exchange: Http2Exchange<B>,
+    /// Remaining bytes, if the backend sent a Content-Length.
     left: Option<u64>,
-    /// Data that the client has not read, taken from h2, which needs extra memory for each small frame. Its
-    /// flow-control window is released when it is read.
-    pub(super) gathered: Pieces,
-    data_ended: bool,
     is_grpc: bool,
-    /// Error that occurred while the client did not read.
+    /// Error of the upload that occurred while the client did not read.
     failure: Option<UpstreamError>,
 }
 
 impl<B: UploadBody> Http2ResponseBody<B> {
-    pub fn new(exchange: Http2Exchange<B>, receive: RecvStream, headers: &HeaderMap) -> Self {
-        let left = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-        let is_grpc =
-            headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-        Self {
-            exchange,
-            receive,
-            left,
-            gathered: Pieces::default(),
-            data_ended: false,
-            is_grpc,
-            failure: None,
-        }
+    pub fn new(exchange: Http2Exchange<B>, head: &ResponseHead) -> Self {
+        let media_type = head.headers.get(CONTENT_TYPE);
+        let is_grpc = media_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+        Self { exchange, left: head.length, is_grpc, failure: None }
     }
 
     pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
@@ -52,7 +36,7 @@ impl<B: UploadBody> Http2ResponseBody<B> {
         };
         if let Poll::Ready(frame) = self.poll_next(cx) {
             self.exchange.progress();
-            return Poll::Ready(frame.map(|frame| frame.map_err(|error| explain(error).retry(Retry::Never))));
+            return Poll::Ready(frame.map_err(|error| explain(error).retry(Retry::Never)).transpose());
         }
         // Progress in either direction resets the timeout: in a bidirectional stream the backend can be silent.
         self.exchange.poll_late(wait, None, cx).map(|late| Some(Err(late)))
@@ -63,7 +47,6 @@ impl<B: UploadBody> Http2ResponseBody<B> {
         if let Err(failure) = self.exchange.poll_upload(cx) {
             self.failure = Some(failure);
         }
-        self.gather(cx);
     }
 
     /// Drops the request body if no more of it will be sent, and returns whether that is so.
@@ -72,7 +55,7 @@ impl<B: UploadBody> Http2ResponseBody<B> {
     }
 
     pub fn is_end_stream(&self) -> bool {
-        self.failure.is_none() && self.gathered.is_empty() && self.receive.is_end_stream()
+        self.failure.is_none() && self.exchange.lease.is_read()
     }
 
     pub fn size_hint(&self) -> SizeHint {
@@ -83,47 +66,16 @@ impl<B: UploadBody> Http2ResponseBody<B> {
         }
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
-        if let Some(data) = self.gathered.pop() {
-            return Poll::Ready(Some(self.deliver(data)));
+    fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Result<Option<Frame<Bytes>>, Http2Error>> {
+        let lease = &self.exchange.lease;
+        if let Some(data) = ready!(lease.poll_data(cx))? {
+            self.left = self.left.map(|left| left.saturating_sub(data.len() as u64));
+            // A caller that polls again has room for this data.
+            lease.release(data.len());
+            return Poll::Ready(Ok(Some(Frame::data(data))));
         }
-        if !self.data_ended {
-            match ready!(self.receive.poll_data(cx)) {
-                Some(data) => return Poll::Ready(Some(data.and_then(|data| self.deliver(data)))),
-                None => self.data_ended = true,
-            }
-        }
-        let trailers = ready!(self.receive.poll_trailers(cx)).transpose();
-        Poll::Ready(trailers.map(|trailers| {
-            trailers.map(|mut trailers| {
-                received::correct(&mut trailers);
-                if self.is_grpc {
-                    strip_grpc_trailers(&mut trailers)
-                } else {
-                    strip_trailers(&mut trailers)
-                }
-                Frame::trailers(trailers)
-            })
-        }))
-    }
-
-    fn deliver(&mut self, data: Bytes) -> Result<Frame<Bytes>, h2::Error> {
-        self.left = self.left.map(|left| left.saturating_sub(data.len() as u64));
-        // A caller that polls again has room for this data.
-        self.exchange.lease.release(&mut self.receive, data.len())?;
-        Ok(Frame::data(data))
-    }
-
-    fn gather(&mut self, cx: &mut Context<'_>) {
-        while !self.data_ended && self.failure.is_none() {
-            match self.receive.poll_data(cx) {
-                Poll::Ready(Some(Ok(data))) => self.gathered.push(&data),
-                Poll::Ready(Some(Err(error))) => {
-                    self.failure = Some(explain(error).retry(Retry::Never));
-                }
-                Poll::Ready(None) => self.data_ended = true,
-                Poll::Pending => return,
-            }
-        }
+        let mut trailers = lease.take_trailers();
+        trailers.iter_mut().for_each(if self.is_grpc { strip_grpc_trailers } else { strip_trailers });
+        Poll::Ready(Ok(trailers.map(Frame::trailers)))
     }
 }

@@ -1,20 +1,18 @@
 //! A request and its response on an HTTP/2 stream. Waiting for the response also sends the request body. Dropping the
 //! exchange resets the stream (CANCEL).
 
-use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use h2::RecvStream;
-use h2::client::ResponseFuture;
-use http::{Response, StatusCode};
+use http::StatusCode;
 use portcullis_net::deadlines::Deadline;
 
-use super::received;
 use super::upload::Http2Upload;
 use crate::exchange::interim::Interim;
 use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::{FailureReason, Retry, UpstreamError};
+use crate::upstream::multiplexed::error::Http2Error;
 use crate::upstream::multiplexed::lease::Lease;
+use crate::upstream::multiplexed::response::ResponseHead;
 use crate::upstream::timer::{ExchangeTimer, Patience, Wait};
 
 pub struct Http2Exchange<B> {
@@ -25,7 +23,6 @@ pub struct Http2Exchange<B> {
 
 /// State while waiting for a response head.
 pub struct PendingHead<'a> {
-    pub response: &'a mut ResponseFuture,
     /// Number of interim responses so far.
     pub interim: u32,
     /// One of them was not `100 Continue`, which says nothing about whether the request is processed.
@@ -42,35 +39,31 @@ impl<B: UploadBody> Http2Exchange<B> {
         &mut self,
         pending: &mut PendingHead<'_>,
         cx: &mut Context<'_>,
-    ) -> Poll<Result<Response<RecvStream>, UpstreamError>> {
-        while let Poll::Ready(Some(Ok(interim))) = pending.response.poll_informational(cx) {
-            self.progress();
-            pending.interim += 1;
-            self.timer.check_interim(pending.interim)?;
-            if interim.status() == StatusCode::CONTINUE {
-                pending.patience.set_ignores_expect(false);
-                self.upload.resume();
-                continue;
-            }
-            pending.has_started = true;
-            if let Some(sink) = pending.sink {
-                let (mut parts, ()) = interim.into_parts();
-                received::correct(&mut parts.headers);
-                sink.add(parts.status, (&parts.headers).into());
-            }
-        }
+    ) -> Poll<Result<ResponseHead, UpstreamError>> {
         // Before the upload, which could read too much of the body to send a refused request again.
-        if let Poll::Ready(head) = Pin::new(&mut *pending.response).poll(cx) {
+        while let Poll::Ready(head) = self.lease.poll_head(cx) {
             self.progress();
-            let mut head = head.map_err(|error| match explain(error) {
+            let head = head.map_err(|error| match explain(error) {
                 error if pending.has_started => error.retry(Retry::Never),
                 error => error,
             })?;
-            received::correct(head.headers_mut());
-            if pending.expectation.is_some() {
-                self.end_expectation(&head, cx)?;
+            if !head.status.is_informational() {
+                if pending.expectation.is_some() {
+                    self.end_expectation(&head, cx)?;
+                }
+                return Poll::Ready(Ok(head));
             }
-            return Poll::Ready(Ok(head));
+            pending.interim += 1;
+            self.timer.check_interim(pending.interim)?;
+            if head.status == StatusCode::CONTINUE {
+                pending.patience.set_ignores_expect(false);
+                self.upload.resume();
+            } else {
+                pending.has_started = true;
+                if let Some(sink) = pending.sink {
+                    sink.add(head.status, head.headers);
+                }
+            }
         }
         if self.upload.is_paused()
             && let Some(expectation) = &mut pending.expectation
@@ -85,12 +78,8 @@ impl<B: UploadBody> Http2Exchange<B> {
 
     /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
     /// Continue` to the client, which is possible only before the response head.
-    fn end_expectation(
-        &mut self,
-        head: &Response<RecvStream>,
-        cx: &mut Context<'_>,
-    ) -> Result<(), UpstreamError> {
-        if head.body().is_end_stream() || (self.upload.is_paused() && !head.status().is_success()) {
+    fn end_expectation(&mut self, head: &ResponseHead, cx: &mut Context<'_>) -> Result<(), UpstreamError> {
+        if self.lease.is_read() || (self.upload.is_paused() && !head.status.is_success()) {
             self.upload.stop();
             self.lease.cancel_upload();
             return Ok(());
@@ -126,12 +115,10 @@ impl<B: UploadBody> Http2Exchange<B> {
     }
 }
 
-pub fn explain(error: h2::Error) -> UpstreamError {
-    let retry = match error.reason() {
-        // In both cases the backend has not processed the request (RFC 9113, section 8.7).
-        Some(h2::Reason::REFUSED_STREAM) if error.is_remote() => Retry::Safe,
-        Some(_) if error.is_remote() && error.is_go_away() => Retry::Safe,
-        _ if error.is_go_away() || error.is_io() => Retry::IfIdempotent,
+pub fn explain(error: Http2Error) -> UpstreamError {
+    let retry = match &error {
+        error if error.is_unprocessed() => Retry::Safe,
+        error if error.is_of_connection() => Retry::IfIdempotent,
         _ => Retry::Never,
     };
     UpstreamError::new(FailureReason::Http2).caused_by(error).retry(retry)

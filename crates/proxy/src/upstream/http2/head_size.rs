@@ -2,7 +2,7 @@
 
 use portcullis_base::message::RequestParts;
 
-/// The h2 crate uses Huffman coding even if that nearly quadruples a value, and nghttp2 accepts 64 KiB for one.
+/// Servers have limits for a single value that they do not announce.
 const LONG_VALUE: usize = 16 << 10;
 /// RFC 9113, section 6.5.2.
 const FIELD_OVERHEAD: usize = 32;

@@ -1,59 +1,66 @@
-//! Converts request heads to HTTP/2 (RFC 9113, section 8.3.1).
+//! Encodes request heads for HTTP/2 (RFC 9113, section 8.3.1).
 
-use http::uri::{Authority, PathAndQuery, Scheme};
-use http::{HeaderMap, HeaderValue, Method, Request, Uri, Version, header};
+use http::uri::Scheme;
+use http::{Method, Version, header};
 use http_body::Body;
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{AsValue, Value};
 
+use crate::http2::hpack::Encoder;
 use crate::upstream::head::OutgoingHead;
 
-/// The fields about the client, and Content-Length.
-const ADDED_FIELDS: usize = 7;
-
-/// Returns `None` if the Host header is not a valid authority.
-pub fn request_for(head: OutgoingHead<'_>, scheme: Scheme, body: &impl Body) -> Option<Request<()>> {
-    let OutgoingHead { parts, client_fields, .. } = head;
-    let host = parts.headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    let mut uri = http::uri::Parts::default();
-    uri.scheme = Some(scheme);
-    uri.authority = host.or_else(|| parts.uri.authority().cloned());
-    uri.path_and_query =
-        Some(parts.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/")));
-    let mut request = Request::new(());
-    *request.uri_mut() = Uri::from_parts(uri).ok()?;
-    *request.method_mut() = parts.method.clone();
-    // `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
-    *request.headers_mut() =
-        headers_for(&parts.headers, !body.is_end_stream() && parts.version >= Version::HTTP_11);
-    for (name, value) in client_fields.iter() {
-        request.headers_mut().insert(name, value.clone());
-    }
-    if let Some(length) = content_length(head, body) {
-        request.headers_mut().insert(header::CONTENT_LENGTH, HeaderValue::from(length));
-    }
-    Some(request)
+pub struct Http2Request<'a> {
+    head: OutgoingHead<'a>,
+    authority: &'a [u8],
+    is_https: bool,
+    length: Option<u64>,
+    /// It is sent with `Expect`.
+    pub expects: bool,
 }
 
-fn headers_for(headers: &Fields, may_expect: bool) -> HeaderMap {
-    let mut sent = HeaderMap::try_with_capacity(headers.len() + ADDED_FIELDS).unwrap_or_default();
-    for (name, mut value) in headers.owned() {
-        let is_sent = match name.as_str() {
-            "host" | "content-length" | "transfer-encoding" | "connection" | "upgrade" => false,
-            "keep-alive" | "proxy-connection" | "http2-settings" => false,
-            // HTTP/2 allows only this value. gRPC requires it.
-            "te" => value == "trailers",
-            "expect" => may_expect,
-            _ => true,
-        };
-        if is_sent {
-            // Sensitive fields are not indexed. Unique values would push the repeated ones out of the HPACK table.
-            value.set_sensitive(
-                value.is_sensitive() || matches!(name.as_str(), "x-request-id" | "traceparent"),
-            );
-            sent.append(name, value);
+impl<'a> Http2Request<'a> {
+    /// `None` if the Host header is not a valid authority.
+    pub fn new(head: OutgoingHead<'a>, scheme: &Scheme, body: &impl Body) -> Option<Self> {
+        let parts = head.parts;
+        let host = parts.headers.get(header::HOST).map(Value::as_bytes).filter(|host| is_authority(host));
+        let authority = host.or_else(|| Some(parts.uri.authority()?.as_str().as_bytes()))?;
+        // `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
+        let expects = !body.is_end_stream()
+            && parts.version >= Version::HTTP_11
+            && parts.headers.contains(header::EXPECT);
+        let length = content_length(head, body);
+        Some(Self { head, authority, is_https: *scheme == Scheme::HTTPS, length, expects })
+    }
+
+    pub fn encode(&self, encoder: &mut Encoder, output: &mut Vec<u8>) {
+        let OutgoingHead { parts, client_fields, .. } = self.head;
+        let path = parts.uri.path_and_query().map_or("/", |target| target.as_str());
+        encoder.start_request(&parts.method, self.authority, Some((self.is_https, path)), output);
+        for (name, value) in parts.headers.iter() {
+            match name.as_str() {
+                "host" | "content-length" | "transfer-encoding" | "connection" | "upgrade" => {}
+                "keep-alive" | "proxy-connection" | "http2-settings" => {}
+                // HTTP/2 allows only this value. gRPC requires it.
+                "te" if value != "trailers" => {}
+                "expect" if !self.expects => {}
+                // Clients share the table, and the length of a block must not confirm a guess (RFC 7541, section 7.1).
+                "authorization" | "cookie" | "proxy-authorization" => {
+                    Encoder::secret_field(name, value, output)
+                }
+                _ => encoder.field(name, value, output),
+            }
+        }
+        client_fields.iter().for_each(|(name, value)| encoder.field(name, value.as_value(), output));
+        let mut digits = itoa::Buffer::new();
+        if let Some(length) = self.length.and_then(|length| Value::new(digits.format(length).as_bytes())) {
+            encoder.field(&header::CONTENT_LENGTH, length, output);
         }
     }
-    sent
+}
+
+/// By its characters (RFC 3986, section 3.2), without user information.
+fn is_authority(host: &[u8]) -> bool {
+    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b".-:[]_~%!$&'()*+,;=".contains(byte);
+    !host.is_empty() && host.iter().all(is_allowed)
 }
 
 /// Omits a length of 0 for methods that usually have no body (RFC 9110, section 8.6).

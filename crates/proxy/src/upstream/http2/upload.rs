@@ -1,28 +1,19 @@
 //! Sends request bodies over HTTP/2, within the flow-control window of the backend.
 
-use std::mem;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use h2::SendStream;
-use http::HeaderMap;
 use http_body::{Body, Frame};
 
 use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::UpstreamError;
-use crate::upstream::multiplexed::connection::SEND_BUFFER;
 use crate::upstream::multiplexed::lease::Lease;
 use crate::upstream::replay::AttemptBody;
 use crate::upstream::timer::{ExchangeTimer, Wait};
 use crate::upstream::trailers::strip_trailers;
 
-/// A last part up to this size is sent without reserving window first, so that it leaves together with the request
-/// head.
-const LAST_PIECE: usize = 16 * 1024;
-
 pub struct Http2Upload<B> {
-    stream: SendStream<Bytes>,
     body: AttemptBody<B>,
     /// Read from the body, but not yet sent.
     data: Bytes,
@@ -36,9 +27,9 @@ pub struct Http2Upload<B> {
 
 impl<B: UploadBody> Http2Upload<B> {
     /// `expect` delays the body until [`resume`](Self::resume).
-    pub fn new(stream: SendStream<Bytes>, body: AttemptBody<B>, expect: bool) -> Self {
+    pub fn new(body: AttemptBody<B>, expect: bool) -> Self {
         let finished = body.is_end_stream();
-        Self { stream, body, data: Bytes::new(), read: 0, paused: expect, finished }
+        Self { body, data: Bytes::new(), read: 0, paused: expect, finished }
     }
 
     pub fn is_paused(&self) -> bool {
@@ -75,16 +66,16 @@ impl<B: UploadBody> Http2Upload<B> {
                     self.finished = true;
                     UpstreamError::from(error)
                 })?;
-                self.take(frame);
+                self.take(frame, lease);
                 self.read += self.data.len() as u64;
                 lease.offer(self.read);
-            } else if self.poll_send(cx).is_pending() {
+                if self.finished || self.body.is_end_stream() {
+                    lease.finish_upload();
+                }
+            } else if self.poll_send(lease, cx).is_pending() {
                 return Ok(Wait::Send);
             }
             timer.moved = true;
-            if self.finished {
-                lease.finish_upload();
-            }
         }
         Ok(Wait::Read)
     }
@@ -97,59 +88,30 @@ impl<B: UploadBody> Http2Upload<B> {
         self.finished
     }
 
-    fn take(&mut self, frame: Option<Frame<Bytes>>) {
-        match frame.map(Frame::into_data) {
-            Some(Ok(data)) if !data.is_empty() => self.data = data,
-            Some(Ok(_)) if !self.body.is_end_stream() => {}
-            Some(Err(frame)) if frame.is_trailers() => {
-                self.end(frame.into_trailers().ok().unwrap_or_default());
+    /// Sending fails only if the backend has ended the stream, so errors only end the upload.
+    fn take(&mut self, frame: Option<Frame<Bytes>>, lease: &Lease) {
+        match frame.map(|frame| frame.into_data().map_err(Frame::into_trailers)) {
+            Some(Ok(data)) if !data.is_empty() || !self.body.is_end_stream() => self.data = data,
+            Some(Err(Ok(mut trailers))) => {
+                strip_trailers(&mut trailers);
+                _ = lease.send_trailers(&trailers);
+                self.finished = true;
             }
-            Some(Err(_)) => {}
-            _ => self.send(Bytes::new(), true),
+            Some(Err(Err(_))) => {}
+            Some(Ok(_)) | None => {
+                _ = lease.send(Bytes::new(), true);
+                self.finished = true;
+            }
         }
     }
 
-    fn end(&mut self, mut trailers: HeaderMap) {
-        strip_trailers(&mut trailers);
-        // Fails only if the backend has ended the stream.
-        let _ = self.stream.send_trailers(trailers);
-        self.finished = true;
-    }
-
-    fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let last = self.body.is_end_stream();
-        if last && self.data.len() <= LAST_PIECE {
-            let data = mem::take(&mut self.data);
-            self.send(data, true);
-            return Poll::Ready(());
-        }
-        self.stream.reserve_capacity(self.data.len().min(SEND_BUFFER));
-        let room = match self.stream.capacity() {
-            0 => ready!(self.poll_room(cx)),
-            room => room,
-        };
-        let piece = self.data.split_to(room.min(self.data.len()));
-        let last = last && self.data.is_empty();
-        if piece.is_empty() {
-            self.finished = true;
-        } else {
-            self.send(piece, last);
-        }
+    fn poll_send(&mut self, lease: &Lease, cx: &Context<'_>) -> Poll<()> {
+        let sent = ready!(lease.poll_room(cx)).and_then(|room| {
+            let piece = self.data.split_to(room.min(self.data.len()));
+            self.finished = self.data.is_empty() && self.body.is_end_stream();
+            lease.send(piece, self.finished)
+        });
+        self.finished |= sent.is_err();
         Poll::Ready(())
-    }
-
-    /// Returns the available window. 0 if the backend accepts no more data.
-    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
-        loop {
-            match ready!(self.stream.poll_capacity(cx)) {
-                Some(Ok(0)) => {}
-                Some(Ok(room)) => return Poll::Ready(room),
-                Some(Err(_)) | None => return Poll::Ready(0),
-            }
-        }
-    }
-
-    fn send(&mut self, data: Bytes, last: bool) {
-        self.finished = self.stream.send_data(data, last).is_err() || last;
     }
 }

@@ -1,75 +1,139 @@
-//! Stream slot on an HTTP/2 connection.
+//! A stream of a shared connection, from its slot to its end.
 
+use std::cell::RefMut;
 use std::rc::Rc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use h2::client::ResponseFuture;
-use h2::{RecvStream, SendStream};
-use http::Request;
-use portcullis_net::windows::Growth;
+use http::{HeaderMap, Method};
 
 use super::connection::SharedConnection;
+use super::error::Http2Error;
+use super::response::ResponseHead;
+use super::state::ClientState;
+use super::stream::Stream;
 use super::windows::UploadSize;
+use crate::http2::hpack::Encoder;
+use crate::http2::watch;
 use crate::upstream::timer::Awaited;
 
-/// Released when dropped.
+/// No stream has this key.
+const UNOPENED: usize = usize::MAX;
+
+/// Dropping it resets the stream (CANCEL), unless both sides have ended it.
 pub struct Lease {
     pub connection: Rc<SharedConnection>,
     size: UploadSize,
-    /// ID of the stream, if it sends data.
+    key: usize,
+    /// ID of the stream, while it sends data.
     upload: Option<u32>,
-    /// Streams that the connection has carried before.
-    number: u32,
-    growth: Growth,
+    is_reused: bool,
 }
 
 impl Lease {
     pub fn take(connection: Rc<SharedConnection>, size: UploadSize) -> Self {
-        Self { number: connection.enter(), connection, size, upload: None, growth: Growth::default() }
+        Self { is_reused: connection.enter() > 0, connection, size, key: UNOPENED, upload: None }
     }
 
     /// Whether the connection has carried a stream before, so that the peer can close it at any time.
     pub fn is_reused(&self) -> bool {
-        self.number > 0
+        self.is_reused
+    }
+
+    fn state(&self) -> RefMut<'_, ClientState> {
+        self.connection.state()
+    }
+
+    fn stream(&self) -> Option<RefMut<'_, Stream>> {
+        RefMut::filter_map(self.state(), |state| state.streams.get_mut(self.key)).ok()
+    }
+
+    /// Starts the stream with the header block that `encode` writes. After an error, nothing was sent.
+    pub fn open(
+        &mut self,
+        method: &Method,
+        encode: impl FnOnce(&mut Encoder, &mut Vec<u8>),
+    ) -> Result<(), Http2Error> {
+        let (mut state, has_body) = (self.connection.state(), self.size != UploadSize::None);
+        let (id, key) = state.open(method, !has_body, encode)?;
+        (self.key, self.upload) = (key, has_body.then_some(id));
+        if has_body {
+            state.windows.open(id, self.size, self.connection.deadlines().now());
+        }
+        Ok(())
+    }
+
+    /// Returns the interim responses, and then the final one.
+    pub fn poll_head(&self, cx: &Context<'_>) -> Poll<Result<ResponseHead, Http2Error>> {
+        self.poll_with(cx, |stream| stream.interim.pop_front().or_else(|| stream.head.take()))
+    }
+
+    /// `None` at the end of the data. It counts for the window until [`Self::release`].
+    pub fn poll_data(&self, cx: &Context<'_>) -> Poll<Result<Option<Bytes>, Http2Error>> {
+        self.poll_with(cx, |stream| stream.data.pop().map(Some).or(stream.is_received().then_some(None)))
+    }
+
+    fn poll_with<T>(
+        &self,
+        cx: &Context<'_>,
+        take: impl FnOnce(&mut Stream) -> Option<T>,
+    ) -> Poll<Result<T, Http2Error>> {
+        let mut stream = self.stream().ok_or(Http2Error::Closed)?;
+        if let Some(taken) = take(&mut stream) {
+            return Poll::Ready(Ok(taken));
+        }
+        stream.error.clone().map_or(Ok(()), Err)?;
+        watch(&mut stream.reader, cx);
+        Poll::Pending
     }
 
     /// Returns the window of data that was read to the peer.
-    pub fn release(&mut self, stream: &mut RecvStream, length: usize) -> Result<(), h2::Error> {
-        self.connection.receiving().read(self.number, &mut self.growth, length);
-        stream.flow_control().release_capacity(length)
+    pub fn release(&self, length: usize) {
+        self.state().release(self.key, length);
     }
 
-    /// Starts the stream. After an error, nothing was sent.
-    pub fn open(&mut self, request: Request<()>) -> Result<(ResponseFuture, SendStream<Bytes>), h2::Error> {
-        if self.size == UploadSize::None {
-            return self.connection.open(request, true);
-        }
-        let (response, send) = self.connection.open(request, false)?;
-        let stream = *self.upload.insert(send.stream_id().as_u32());
-        self.connection.windows().open(stream, self.size, self.connection.deadlines().now());
-        Ok((response, send))
+    pub fn take_trailers(&self) -> Option<HeaderMap> {
+        self.stream()?.trailers.take()
+    }
+
+    /// Whether the complete response was read.
+    pub fn is_read(&self) -> bool {
+        self.stream().is_some_and(|it| it.is_received() && it.data.is_empty() && it.trailers.is_none())
+    }
+
+    /// Bytes that have arrived, and wait to be read.
+    #[cfg(test)]
+    pub fn unread(&self) -> usize {
+        self.stream().map_or(0, |stream| stream.data.len())
+    }
+
+    /// The most that [`Self::send`] takes now, in bytes. Never 0.
+    pub fn poll_room(&self, cx: &Context<'_>) -> Poll<Result<usize, Http2Error>> {
+        self.state().poll_room(self.key, cx)
+    }
+
+    pub fn send(&self, data: Bytes, is_last: bool) -> Result<(), Http2Error> {
+        self.state().send_data(self.key, data, is_last, self.connection.deadlines().now())
+    }
+
+    pub fn send_trailers(&self, trailers: &HeaderMap) -> Result<(), Http2Error> {
+        self.state().send_trailers(self.key, trailers)
     }
 
     /// Records that the stream has at least `total` bytes to send, counted from its start.
     pub fn offer(&self, total: u64) {
-        if let Some(stream) = self.upload {
-            self.connection.windows().offer(stream, total);
-        }
+        self.upload.into_iter().for_each(|id| self.state().windows.offer(id, total));
     }
 
     /// Records that the stream has offered all of its data.
     pub fn finish_upload(&self) {
-        if let Some(stream) = self.upload {
-            self.connection.windows().finish(stream);
-        }
+        self.upload.into_iter().for_each(|id| self.state().windows.finish(id));
     }
 
     /// Records that the stream will send no more data.
     pub fn cancel_upload(&mut self) {
-        if let Some(stream) = self.upload.take() {
-            self.connection.windows().close(stream);
-        }
+        self.upload.take().into_iter().for_each(|id| self.state().windows.close(id));
     }
 }
 
@@ -80,14 +144,14 @@ impl Awaited for Lease {
 
     fn time_left(&self, timeout: Duration) -> Duration {
         let now = self.connection.deadlines().now();
-        self.upload.map_or(Duration::ZERO, |stream| self.connection.windows().time_left(stream, timeout, now))
+        self.upload.map_or(Duration::ZERO, |id| self.state().windows.time_left(id, timeout, now))
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
         self.cancel_upload();
-        self.connection.receiving().close(self.number);
+        self.state().remove(self.key);
         self.connection.leave();
     }
 }

@@ -1,10 +1,11 @@
 mod distance;
+mod faults;
 
 use std::future::pending;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use http::Request;
+use http::Method;
 use portcullis_net::testing::eventually_async;
 use tokio::io::{AsyncWriteExt, DuplexStream};
 
@@ -13,6 +14,12 @@ use crate::testing::frames::{SETTINGS, WINDOW_UPDATE, frame};
 use crate::upstream::error::FailureReason;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+fn open(lease: &mut Lease, method: &Method) {
+    lease
+        .open(method, |encoder, output| encoder.start_request(method, b"a", Some((false, "/")), output))
+        .unwrap();
+}
 
 /// Peers that allow one or many streams, grant large windows and never read.
 #[derive(Default)]
@@ -40,9 +47,9 @@ async fn a_request_does_not_queue_behind_a_full_socket() {
         pool.lease(&(), size, TIMEOUT, |_| true, async || peers.connect(100, &deadlines).await).await.unwrap()
     };
     let mut upload = lease(UploadSize::Unknown).await;
-    let (_response, mut send) = upload.open(Request::post("http://a/").body(()).unwrap()).unwrap();
+    open(&mut upload, &Method::POST);
     assert!(Rc::ptr_eq(&lease(UploadSize::None).await.connection, &upload.connection));
-    send.send_data(Bytes::from(vec![0; 100_000]), false).unwrap();
+    upload.send(Bytes::from(vec![0; 10_000]), false).unwrap();
     eventually_async("a full socket", async || upload.connection.is_congested(UploadSize::None)).await;
     assert!(!Rc::ptr_eq(&lease(UploadSize::None).await.connection, &upload.connection));
 }

@@ -1,4 +1,4 @@
-//! The flow-control windows and the header limit of the peer, which the h2 crate does not expose.
+//! The flow-control windows and the header limit of the peer.
 //!
 //! Most servers return connection window only when the application reads. One unread upload can then stop all others.
 //! An open stream cannot change its connection, so [`SendWindows::has_room`] decides before it opens.
@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use ahash::AHashMap;
 use portcullis_net::deadlines::Tick;
-
-use super::frames::FlowEvent;
 
 /// RFC 9113, section 6.9.2.
 const DEFAULT_WINDOW: i64 = 65_535;
@@ -42,7 +40,7 @@ struct Upload {
     length: u64,
     /// Bytes that are known to exist, with those that were sent.
     offered: u64,
-    /// The h2 crate has all of its data.
+    /// It has offered all of its data.
     is_complete: bool,
     sent: u64,
     /// Bytes that were sent, less the increments of the stream window.
@@ -85,32 +83,40 @@ impl Default for SendWindows {
 }
 
 impl SendWindows {
-    pub fn sent(&mut self, event: FlowEvent, now: Tick) {
-        let FlowEvent::Data { stream, length } = event else { return };
-        self.connection -= i64::from(length);
+    /// Bytes that the window of the connection allows.
+    pub fn of_connection(&self) -> usize {
+        usize::try_from(self.connection).unwrap_or(0)
+    }
+
+    pub fn of_stream(&self, stream: u32) -> usize {
+        self.uploads.get(&stream).map_or(0, |upload| upload.window(self.initial) as usize)
+    }
+
+    pub fn sent(&mut self, stream: u32, length: usize, now: Tick) {
+        if length == 0 {
+            return;
+        }
+        self.connection -= length as i64;
         (self.last_sent, self.is_released) = (now, false);
         if let Some(upload) = self.uploads.get_mut(&stream) {
-            upload.sent += u64::from(length);
-            upload.held += i64::from(length);
+            upload.sent += length as u64;
+            upload.held += length as i64;
             upload.last_sent = now;
         }
     }
 
-    pub fn received(&mut self, event: FlowEvent) {
-        match event {
-            FlowEvent::WindowUpdate { stream: 0, increment } => {
-                self.connection = self.connection.saturating_add(increment.into());
-                self.largest = self.largest.max(self.connection);
-            }
-            FlowEvent::WindowUpdate { stream, increment } => {
-                if let Some(upload) = self.uploads.get_mut(&stream) {
-                    upload.held = upload.held.saturating_sub(increment.into());
-                }
-            }
-            FlowEvent::InitialWindow(size) => self.initial = size.into(),
-            FlowEvent::MaxHeaderList(size) => self.max_header_list = size,
-            FlowEvent::Data { .. } | FlowEvent::SettingsAcknowledged => {}
+    /// Applies a WINDOW_UPDATE.
+    pub fn credit(&mut self, stream: u32, increment: u32) {
+        if stream == 0 {
+            self.connection = self.connection.saturating_add(increment.into());
+            self.largest = self.largest.max(self.connection);
+        } else if let Some(upload) = self.uploads.get_mut(&stream) {
+            upload.held = upload.held.saturating_sub(increment.into());
         }
+    }
+
+    pub fn set_initial(&mut self, size: u32) {
+        self.initial = size.into();
     }
 
     pub fn open(&mut self, stream: u32, size: UploadSize, now: Tick) {
@@ -120,7 +126,7 @@ impl SendWindows {
             .insert(stream, Upload { length, offered, is_complete: false, sent: 0, held: 0, last_sent: now });
     }
 
-    /// Records that the upload has passed all of its data to the h2 crate.
+    /// Records that the upload has offered all of its data.
     pub fn finish(&mut self, stream: u32) {
         if let Some(upload) = self.uploads.get_mut(&stream) {
             (upload.length, upload.is_complete) = (upload.offered, true);
@@ -194,7 +200,7 @@ mod tests {
         assert!(windows.has_room(UploadSize::Exact(1 << 30)));
         windows.open(1, UploadSize::Exact(60_000), at(0));
         for sent in [0, 30_000, 30_000] {
-            windows.sent(FlowEvent::Data { stream: 1, length: sent }, at(0));
+            windows.sent(1, sent, at(0));
             assert!(windows.has_room(UploadSize::Exact(5535)) && windows.has_room(UploadSize::None));
             assert!(!windows.has_room(UploadSize::Exact(5536)) && !windows.has_room(UploadSize::Unknown));
         }
@@ -204,7 +210,7 @@ mod tests {
     fn the_windows_of_long_uploads_cover_at_most_half_of_the_connection_window() {
         for size in [UploadSize::Unknown, UploadSize::Exact(1 << 30)] {
             let mut windows = SendWindows::default();
-            windows.received(FlowEvent::WindowUpdate { stream: 0, increment: 199 * 65_535 });
+            windows.credit(0, 199 * 65_535);
             for number in 0..100 {
                 assert!(windows.has_room(size));
                 windows.open(2 * number + 1, size, at(0));
@@ -229,12 +235,12 @@ mod tests {
     #[test]
     fn only_uploads_with_an_open_window_wait_for_their_turn() {
         let mut windows = SendWindows::default();
-        windows.received(FlowEvent::WindowUpdate { stream: 0, increment: 1 << 20 });
+        windows.credit(0, 1 << 20);
         for (stream, offered, length) in [(1, 1 << 20, 65_535), (3, 100, 100), (5, 100, 10)] {
             windows.open(stream, UploadSize::Exact(offered), at(0));
-            windows.sent(FlowEvent::Data { stream, length }, at(0));
+            windows.sent(stream, length, at(0));
         }
-        windows.sent(FlowEvent::Data { stream: 7, length: 1 }, at(590));
+        windows.sent(7, 1, at(590));
         let waits = [1, 3, 5].map(|stream| !windows.time_left(stream, MINUTE, at(600)).is_zero());
         assert_eq!(waits, [false, false, true]);
     }
@@ -244,7 +250,7 @@ mod tests {
         let mut windows = SendWindows::default();
         for (stream, length) in [(1, 535), (3, 65_000)] {
             windows.open(stream, UploadSize::Exact(1 << 20), at(0));
-            windows.sent(FlowEvent::Data { stream, length }, at(0));
+            windows.sent(stream, length, at(0));
         }
         assert_eq!([1, 3].map(|stream| windows.time_left(stream, MINUTE, at(60))), [MINUTE, Duration::ZERO]);
         windows.close(3);

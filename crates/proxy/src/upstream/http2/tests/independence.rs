@@ -161,46 +161,6 @@ async fn a_stream_that_was_open_before_passes_any_number_of_unread_ones() {
 }
 
 #[tokio::test(flavor = "local")]
-async fn requests_that_lose_their_connection_to_an_invalid_response_are_retried_alone() {
-    let connections = Rc::new(Cell::new(0));
-    let count = connections.clone();
-    let all_here = Rc::new(Barrier::new(3));
-    let address = backend(move |number, mut stream| {
-        count.set(number);
-        let all_here = all_here.clone();
-        async move {
-            if number > 1 {
-                let answer = move |_| {
-                    let all_here = all_here.clone();
-                    async move { (all_here.wait().await, Response::new(Full::<Bytes>::default())).1 }
-                };
-                return serve(stream, answer).await;
-            }
-            stream.write_all(&frame(SETTINGS, 0, 0, &[])).await.unwrap();
-            stream.read_exact(&mut [0; 24]).await.unwrap();
-            for _ in 0..3 {
-                next(&mut stream, HEADERS).await;
-            }
-            // Status 200, and a field with a control character.
-            stream.write_all(&frame(HEADERS, END_HEADERS, 1, &[0x88, 0, 1, b'a', 1, 1])).await.unwrap();
-            let _ = stream.read_to_end(&mut Vec::new()).await;
-        }
-    });
-    let (upstream, cluster, policy) = (upstream(), cluster(&[address.await]), policy(BackendProtocol::H2c));
-    let three = async || {
-        let requests = (0..3).map(|_| upstream.forward_plainly(&cluster, &policy, request(Method::GET, "")));
-        join_all(requests).await.iter().all(Result::is_ok)
-    };
-    assert!(three().await);
-    assert_eq!(connections.get(), 4);
-    // Later, requests share a connection again.
-    upstream.deadlines.advance(620);
-    upstream.sweep();
-    assert!(three().await);
-    assert_eq!(connections.get(), 5);
-}
-
-#[tokio::test(flavor = "local")]
 async fn the_kernel_queues_little_data_of_a_shared_connection() {
     let endpoint = Endpoint::Address(replying("").await.0);
     let key = PoolKey { endpoint, tls: None, protocol: PoolProtocol::Http2, via: None };
@@ -227,7 +187,6 @@ async fn next(stream: &mut TcpStream, kind: u8) -> usize {
 #[tokio::test(flavor = "local")]
 async fn no_timeout_runs_while_an_upload_waits_for_its_turn() {
     const UPLOADS: u32 = 8;
-    // The end of a small body is passed to h2 at once, so it waits under the read timeout.
     for last_size in [10, 100_000] {
         let (accept, mut accepted) = mpsc::unbounded_channel();
         let address = backend(move |_, stream| {

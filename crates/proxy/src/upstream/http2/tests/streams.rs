@@ -1,7 +1,6 @@
 //! Cancelled streams, flow control and dead connections.
 
 use std::future::poll_fn;
-use std::task::Poll;
 
 use h2::server::SendResponse;
 use portcullis_net::testing::eventually_async;
@@ -199,14 +198,7 @@ async fn merges_small_frames_while_the_client_does_not_read() {
     let (upstream, cluster, policy) = (upstream(), cluster(&[address.await]), policy(BackendProtocol::H2c));
     let answer = upstream.forward_plainly(&cluster, &policy, request(Method::GET, "")).await.unwrap();
     let ResponseBody::Http2(mut body) = answer.into_body() else { panic!("no body") };
-    poll_fn(|cx| {
-        body.drive_upload(cx);
-        match body.gathered.len() {
-            20_000 => Poll::Ready(()),
-            _ => Poll::Pending,
-        }
-    })
-    .await;
+    eventually_async("the whole body", async || body.exchange.lease.unread() == 20_000).await;
     for expected in ["x".repeat(10_000), "0123456789".repeat(1000)] {
         assert_eq!(poll_fn(|cx| body.poll_frame(cx)).await.unwrap().unwrap().into_data().unwrap(), expected);
     }

@@ -1,6 +1,5 @@
 //! Downloads from a peer that is 100 ms away, in simulated time.
 
-use h2::RecvStream;
 use tokio::io::{AsyncReadExt, ReadHalf, WriteHalf, duplex, split};
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::task::spawn_local;
@@ -45,21 +44,22 @@ async fn connect() -> Rc<SharedConnection> {
     SharedConnection::establish(own, None, WINDOW, &Deadlines::new()).await.unwrap()
 }
 
-struct Download(Lease, RecvStream);
+struct Download(Lease);
 
 impl Download {
     async fn start(connection: &Rc<SharedConnection>) -> Self {
         let mut lease = Lease::take(connection.clone(), UploadSize::None);
-        let (response, _) = lease.open(Request::get("http://a/").body(()).unwrap()).unwrap();
-        Self(lease, response.await.unwrap().into_body())
+        open(&mut lease, &Method::GET);
+        poll_fn(|cx| lease.poll_head(cx)).await.unwrap();
+        Self(lease)
     }
 
     /// Returns the round trips that this takes.
     async fn read(&mut self, length: usize) -> u32 {
         let (start, mut read) = (Instant::now(), 0);
         while read < length {
-            let data = self.1.data().await.unwrap().unwrap();
-            self.0.release(&mut self.1, data.len()).unwrap();
+            let data = poll_fn(|cx| self.0.poll_data(cx)).await.unwrap().unwrap();
+            self.0.release(data.len());
             read += data.len();
         }
         start.elapsed().div_duration_f32(ROUND_TRIP) as u32
@@ -68,23 +68,20 @@ impl Download {
     /// Bytes that arrive while it is not read.
     async fn unread(&mut self) -> usize {
         sleep(10 * ROUND_TRIP).await;
-        self.1.flow_control().used_capacity()
+        self.0.unread()
     }
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
-async fn windows_grow_while_all_streams_are_read_and_not_for_later_ones() {
+async fn the_windows_of_streams_that_are_read_grow_and_not_those_of_later_ones() {
     let connection = connect().await;
     let (mut first, mut second) = (Download::start(&connection).await, Download::start(&connection).await);
     let round_trips = tokio::join!(first.read(32 * MIB), second.read(32 * MIB));
     assert!(round_trips.0 <= 15 && round_trips.1 <= 15, "{round_trips:?}");
-    assert!(!connection.has_room(UploadSize::None));
 
     assert!(first.unread().await > 8 * MIB);
     assert!(second.read(64 * MIB).await <= 15, "a stalled stream blocks no other");
 
-    drop((first, second));
-    sleep(2 * ROUND_TRIP).await;
     assert!(connection.has_room(UploadSize::None));
     assert_eq!(Download::start(&connection).await.unread().await, WINDOW as usize);
 }
@@ -93,8 +90,6 @@ async fn windows_grow_while_all_streams_are_read_and_not_for_later_ones() {
 async fn a_stream_that_is_not_read_does_not_grow_with_another() {
     let connection = connect().await;
     let (mut read, mut stalled) = (Download::start(&connection).await, Download::start(&connection).await);
-    read.read(2 * MIB).await;
+    assert!(read.read(32 * MIB).await <= 15, "nor does it hold the other back");
     assert_eq!(stalled.unread().await, WINDOW as usize);
-    drop(stalled);
-    assert!(read.read(32 * MIB).await <= 15);
 }

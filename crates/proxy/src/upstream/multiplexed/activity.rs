@@ -1,0 +1,113 @@
+//! What a connection shares with its task, and the detection of dead peers.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use portcullis_net::deadlines::{Deadline, Deadlines, Tick};
+use portcullis_net::liveness::Probe;
+
+use super::state::ClientState;
+use crate::http2::frame;
+
+/// The gateway sends a PING if a backend with open requests is silent for this long.
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval of further PINGs while the backend is silent. gRPC servers close connections with more than one PING in
+/// five minutes without other traffic.
+const PING_AGAIN: Duration = Duration::from_secs(310);
+/// Time for the PING reply. It starts again with any progress, because the PING or its reply can be behind much data.
+/// After it, the connection gets no new streams. The open ones keep their own timeouts, unless the host is gone.
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often the host is then checked.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+pub struct Activity {
+    pub state: RefCell<ClientState>,
+    /// Slots for streams that are taken.
+    pub open: Cell<usize>,
+    /// When the backend last sent a part of a response.
+    pub last_received: Cell<Tick>,
+    /// The socket accepts no more data.
+    pub is_blocked: Cell<bool>,
+    /// The peer has sent data, or made room in the socket, since this was last reset.
+    pub has_moved: Cell<bool>,
+    /// The reply to a PING is late.
+    pub is_overdue: Cell<bool>,
+    /// `None` without a socket of its own, and once that is closed.
+    pub probe: Cell<Option<Probe>>,
+    pub deadlines: Deadlines,
+}
+
+impl Activity {
+    pub fn new(state: ClientState, probe: Option<Probe>, deadlines: Deadlines) -> Self {
+        let (open, last_received, is_blocked, has_moved, is_overdue) = Default::default();
+        let (state, probe) = (RefCell::new(state), Cell::new(probe));
+        Self { state, open, last_received, is_blocked, has_moved, is_overdue, probe, deadlines }
+    }
+
+    pub fn is_silent(&self) -> bool {
+        self.probe.get().is_some_and(Probe::is_silent)
+    }
+}
+
+/// Detects dead backends with PING frames.
+pub struct PingTimer {
+    /// A PING reply is due at the deadline.
+    pinged: bool,
+    /// When the last PING was sent.
+    last: Option<Tick>,
+    activity: Rc<Activity>,
+    deadline: Deadline,
+}
+
+impl PingTimer {
+    pub fn new(activity: Rc<Activity>) -> Self {
+        Self { pinged: false, last: None, deadline: activity.deadlines.deadline(PING_INTERVAL), activity }
+    }
+
+    /// `has_pong` if a reply has arrived since the last call.
+    pub fn poll_dead(&mut self, has_pong: bool, cx: &mut Context<'_>) -> Poll<()> {
+        if self.pinged {
+            if !has_pong {
+                if self.activity.has_moved.take() {
+                    self.deadline.reset(PING_TIMEOUT);
+                }
+                return self.poll_gone(cx);
+            }
+            self.pinged = false;
+            self.activity.is_overdue.set(false);
+        }
+        if self.activity.open.get() == 0 {
+            return Poll::Pending;
+        }
+        let (now, last_received) = (self.deadline.now(), self.activity.last_received.get());
+        let due = match self.last.filter(|last| *last >= last_received) {
+            Some(last) => PING_AGAIN.checked_sub(now.since(last)),
+            None => PING_INTERVAL.checked_sub(now.since(last_received)),
+        };
+        if let Some(wait) = due.filter(|wait| !wait.is_zero()) {
+            self.deadline.reset(wait);
+            ready!(self.deadline.poll_passed(cx));
+        }
+        self.activity.state.borrow_mut().output.frame(frame::PING, 0, 0, &[0; 8]);
+        cx.waker().wake_by_ref();
+        self.pinged = true;
+        self.activity.has_moved.set(false);
+        self.last = Some(self.deadline.now());
+        self.deadline.reset(PING_TIMEOUT);
+        Poll::Pending
+    }
+
+    /// A server with one event loop answers no PING while it computes.
+    fn poll_gone(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        loop {
+            ready!(self.deadline.poll_passed(cx));
+            self.activity.is_overdue.set(true);
+            if self.activity.is_silent() {
+                return Poll::Ready(());
+            }
+            self.deadline.reset(PROBE_INTERVAL);
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The task of a connection: reads the frames of the peer, and writes those of all streams with one system call.
+
+use std::future::poll_fn;
+use std::io;
+use std::mem::take;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+
+use super::activity::{Activity, PingTimer};
+use super::error::Http2Error;
+use super::receive::Receiver;
+use crate::http2::frame::{self, ErrorCode};
+use crate::upstream::spare;
+
+/// Bytes that are read before the streams run.
+const READ: usize = 64 << 10;
+/// For the last frames of a connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub struct Driver<S> {
+    stream: S,
+    activity: Rc<Activity>,
+    receiver: Receiver,
+    /// The start of a frame.
+    input: BytesMut,
+    /// `stream` may buffer data that was not sent yet.
+    is_unflushed: bool,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
+    /// Returns when the peer allows a stream. `window` is that of each stream, in bytes.
+    pub async fn start(stream: S, window: u32, activity: Rc<Activity>) -> Result<Self, Http2Error> {
+        let receiver = Receiver::new(window, &mut activity.state.borrow_mut());
+        let mut driver = Self { stream, activity, receiver, input: BytesMut::new(), is_unflushed: false };
+        poll_fn(|cx| match driver.poll(cx) {
+            Poll::Ready(error) => Poll::Ready(Err(error)),
+            Poll::Pending if driver.activity.state.borrow().max_streams > 0 => Poll::Ready(Ok(())),
+            Poll::Pending => Poll::Pending,
+        })
+        .await?;
+        Ok(driver)
+    }
+
+    pub async fn run(mut self) {
+        let mut pings = PingTimer::new(self.activity.clone());
+        let error = poll_fn(|cx| match self.poll(cx) {
+            Poll::Pending => pings.poll_dead(take(&mut self.receiver.has_pong), cx).map(|()| {
+                Http2Error::Io(io::Error::new(io::ErrorKind::TimedOut, "the host does not respond").into())
+            }),
+            ended => ended,
+        })
+        .await;
+        tracing::debug!(%error, "connection to an HTTP/2 backend ended");
+        let code = match &error {
+            Http2Error::Io(_) => None,
+            Http2Error::Violation(violation) => Some(violation.code),
+            _ => Some(ErrorCode::NO_ERROR),
+        };
+        self.activity.state.borrow_mut().fail_after(0, error);
+        let Some(code) = code else { return };
+        let payload = [[0; 4], code.0.to_be_bytes()].concat();
+        self.activity.state.borrow_mut().output.frame(frame::GOAWAY, 0, 0, &payload);
+        let deadlines = self.activity.deadlines.clone();
+        let close = poll_fn(|cx| {
+            ready!(self.poll_flush(cx))?;
+            Pin::new(&mut self.stream).poll_shutdown(cx)
+        });
+        _ = deadlines.timeout(CLOSE_TIMEOUT, close).await;
+    }
+
+    /// Ready when the connection has ended, or is no longer needed.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Http2Error> {
+        self.activity.state.borrow_mut().task = None;
+        if let Poll::Ready(error) = self.poll_receive(cx) {
+            return Poll::Ready(error);
+        }
+        let before = self.activity.state.borrow().output.len();
+        let flushed = self.poll_flush(cx);
+        let state = &mut *self.activity.state.borrow_mut();
+        if self.activity.is_blocked.replace(flushed.is_pending()) && state.output.len() < before {
+            self.activity.has_moved.set(true);
+        }
+        match flushed {
+            Poll::Ready(Ok(())) => self.receiver.replies = 0,
+            // The next read fails or ends too. It may still get a response or a GOAWAY before that.
+            Poll::Ready(Err(_)) => drop(take(&mut state.output)),
+            Poll::Pending => {}
+        }
+        if state.streams.is_empty() {
+            if state.is_released || state.refusal.is_some() {
+                return Poll::Ready(Http2Error::Closed);
+            }
+            state.output.release();
+        }
+        state.next_round();
+        state.task = Some(cx.waker().clone());
+        Poll::Pending
+    }
+
+    fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Http2Error> {
+        let mut budget = READ;
+        while budget > 0 {
+            if self.input.capacity() == 0 {
+                self.input = spare::take(READ);
+            } else if self.input.capacity() - self.input.len() < READ / 4 {
+                self.input.reserve(READ - self.input.len());
+            }
+            let read = pin!(self.stream.read_buf(&mut self.input)).poll(cx);
+            if read.is_pending() && self.input.is_empty() {
+                spare::put(take(&mut self.input), READ);
+            }
+            match ready!(read) {
+                Ok(0) => return Poll::Ready(Http2Error::Closed),
+                Ok(length) => budget = budget.saturating_sub(length),
+                Err(error) => return Poll::Ready(Http2Error::Io(error.into())),
+            }
+            self.activity.has_moved.set(true);
+            if let Err(violation) = self.receiver.read(&mut self.input, &mut self.activity.state.borrow_mut())
+            {
+                return Poll::Ready(violation.into());
+            }
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    }
+
+    fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let output = &mut self.activity.state.borrow_mut().output;
+        if output.len() > 0 {
+            self.is_unflushed = true;
+            ready!(output.poll_write(cx, &mut self.stream))?;
+        }
+        if self.is_unflushed {
+            ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+            self.is_unflushed = false;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S> Drop for Driver<S> {
+    fn drop(&mut self) {
+        self.activity.probe.set(None);
+        self.activity.state.borrow_mut().fail_after(0, Http2Error::Closed);
+    }
+}

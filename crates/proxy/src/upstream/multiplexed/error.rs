@@ -1,0 +1,35 @@
+//! Why a stream of a shared connection failed.
+
+use std::io;
+use std::sync::Arc;
+
+use crate::http2::{ErrorCode, Violation};
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Http2Error {
+    #[error("the peer reset the stream with error code {}", .0.0)]
+    Reset(ErrorCode),
+    /// RFC 9113, section 8.1.1. Other streams continue.
+    #[error("malformed response: {0}")]
+    Malformed(&'static str),
+    /// The GOAWAY does not cover the stream, so the peer has not processed it.
+    #[error("the peer takes no more streams: GOAWAY with error code {}", .0.0)]
+    GoAway(ErrorCode),
+    #[error("the peer violates HTTP/2: {0}")]
+    Violation(#[from] Violation),
+    #[error("the connection was closed")]
+    Closed,
+    #[error("{0}")]
+    Io(Arc<io::Error>),
+}
+
+impl Http2Error {
+    /// Whether the peer has not processed the request (RFC 9113, section 8.7).
+    pub fn is_unprocessed(&self) -> bool {
+        matches!(self, Self::Reset(ErrorCode::REFUSED_STREAM) | Self::GoAway(_))
+    }
+
+    pub fn is_of_connection(&self) -> bool {
+        !matches!(self, Self::Reset(_) | Self::Malformed(_))
+    }
+}

@@ -1,0 +1,228 @@
+//! Processes the frames of a backend or a node proxy.
+//!
+//! The windows of the streams bound what is buffered. That of the connection is returned as data arrives, so that no
+//! stream waits for the reader of another.
+
+use bytes::{Buf, BytesMut};
+
+use super::error::Http2Error;
+use super::response::{BlockCollector, MAX_HEADER_LIST};
+use super::state::ClientState;
+use crate::http2::flow::ReceiveWindow;
+use crate::http2::frame::{self, ErrorCode, FrameHeader, HEAD, PREFACE, Violation};
+use crate::http2::hpack::Decoder;
+use crate::http2::settings;
+use crate::upstream::pieces::Pieces;
+
+const CONNECTION_WINDOW: u32 = 1 << 30;
+/// Replies to PING and SETTINGS that a peer can cause without reading them.
+const MAX_UNREAD_REPLIES: u32 = 1000;
+
+pub struct Receiver {
+    decoder: Decoder,
+    window: ReceiveWindow,
+    /// The HEADERS frame of a block that continues, with the fragments so far.
+    block: Option<(FrameHeader, Vec<u8>)>,
+    has_settings: bool,
+    /// Since the output was last empty.
+    pub replies: u32,
+    /// A PING was acknowledged since this was last reset.
+    pub has_pong: bool,
+}
+
+impl Receiver {
+    /// Also writes the preface. `window` is that of each stream, in bytes.
+    pub fn new(window: u32, state: &mut ClientState) -> Self {
+        state.output.text().extend_from_slice(PREFACE);
+        let own = [
+            (settings::ENABLE_PUSH, 0),
+            (settings::INITIAL_WINDOW_SIZE, window),
+            (settings::MAX_HEADER_LIST_SIZE, MAX_HEADER_LIST),
+        ];
+        settings::write(own, CONNECTION_WINDOW, &mut state.output);
+        Self {
+            decoder: Decoder::default(),
+            window: ReceiveWindow::new(CONNECTION_WINDOW, CONNECTION_WINDOW / 4),
+            block: None,
+            has_settings: false,
+            replies: 0,
+            has_pong: false,
+        }
+    }
+
+    /// Removes the complete frames from `input`.
+    pub fn read(&mut self, input: &mut BytesMut, state: &mut ClientState) -> Result<(), Violation> {
+        while let Some((head, payload, _)) = frame::split(input)? {
+            if head.kind == frame::DATA && head.length >= Pieces::SHARED && self.is_between_blocks() {
+                let payload = input.split_to(HEAD + head.length).freeze().split_off(HEAD);
+                self.data(head, &payload, state, |to, data| to.push(&payload.slice_ref(data)))?;
+            } else {
+                self.frame(head, payload, state)?;
+                input.advance(HEAD + head.length);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_between_blocks(&self) -> bool {
+        self.has_settings && self.block.is_none()
+    }
+
+    fn frame(&mut self, head: FrameHeader, payload: &[u8], state: &mut ClientState) -> Result<(), Violation> {
+        match head.kind {
+            frame::SETTINGS if self.block.is_none() => self.settings(head, payload, state),
+            frame::CONTINUATION => self.continuation(head, payload, state),
+            _ if !self.is_between_blocks() => Err(Violation::protocol("expected SETTINGS or CONTINUATION")),
+            frame::DATA => self.data(head, payload, state, Pieces::copy),
+            frame::HEADERS => {
+                let (fragment, _) = frame::header_fragment(head, payload)?;
+                if head.has(frame::END_HEADERS) {
+                    return self.finish_block(head, fragment, state);
+                }
+                self.block = Some((head, fragment.to_vec()));
+                Ok(())
+            }
+            frame::RST_STREAM => {
+                check_known(head, state)?;
+                let code = frame::number(payload).ok_or(Violation::size("invalid length of RST_STREAM"))?;
+                let error = Http2Error::Reset(ErrorCode(code));
+                state.find(head.stream).into_iter().for_each(|(_, stream)| stream.fail(&error));
+                Ok(())
+            }
+            frame::PING if head.stream != 0 || payload.len() != 8 => Err(Violation::protocol("invalid PING")),
+            frame::PING if head.has(frame::ACK) => {
+                self.has_pong = true;
+                Ok(())
+            }
+            frame::PING => self.acknowledge(frame::PING, payload, state),
+            frame::GOAWAY => {
+                let code = payload.get(4..8).and_then(frame::number).filter(|_| head.stream == 0);
+                let (last, code) =
+                    frame::stream_id(payload).zip(code).ok_or(Violation::size("invalid GOAWAY"))?;
+                state.fail_after(last, Http2Error::GoAway(ErrorCode(code)));
+                Ok(())
+            }
+            frame::WINDOW_UPDATE => window_update(head, payload, state),
+            frame::PUSH_PROMISE => Err(Violation::protocol("PUSH_PROMISE, although push is disabled")),
+            _ => Ok(()),
+        }
+    }
+
+    fn settings(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut ClientState,
+    ) -> Result<(), Violation> {
+        let Some(entries) = settings::read(head, payload)? else {
+            state.path.answered();
+            return Ok(());
+        };
+        if !std::mem::replace(&mut self.has_settings, true) {
+            state.max_streams = usize::MAX;
+        }
+        for entry in entries {
+            match entry? {
+                (settings::HEADER_TABLE_SIZE, size) => state.encoder.set_limit(size),
+                (settings::MAX_CONCURRENT_STREAMS, streams) => state.max_streams = streams as usize,
+                (settings::INITIAL_WINDOW_SIZE, size) => state.windows.set_initial(size),
+                (settings::MAX_HEADER_LIST_SIZE, size) => state.windows.max_header_list = size,
+                _ => {}
+            }
+        }
+        state.streams.iter_mut().for_each(|(_, stream)| stream.wake_writer());
+        self.acknowledge(frame::SETTINGS, &[], state)
+    }
+
+    fn acknowledge(&mut self, kind: u8, payload: &[u8], state: &mut ClientState) -> Result<(), Violation> {
+        self.replies += 1;
+        if self.replies > MAX_UNREAD_REPLIES {
+            return Err(Violation::flood("too many control frames"));
+        }
+        state.output.frame(kind, frame::ACK, 0, payload);
+        Ok(())
+    }
+
+    fn continuation(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut ClientState,
+    ) -> Result<(), Violation> {
+        let Some((first, mut block)) = self.block.take().filter(|(first, _)| first.stream == head.stream)
+        else {
+            return Err(Violation::protocol("CONTINUATION without a header block"));
+        };
+        block.extend_from_slice(payload);
+        if block.len() > 2 * MAX_HEADER_LIST as usize {
+            return Err(Violation::flood("header block too large"));
+        } else if head.has(frame::END_HEADERS) {
+            return self.finish_block(first, &block, state);
+        }
+        self.block = Some((first, block));
+        Ok(())
+    }
+
+    /// A block must always be decoded, because it can change the dynamic table.
+    fn finish_block(
+        &mut self,
+        head: FrameHeader,
+        block: &[u8],
+        state: &mut ClientState,
+    ) -> Result<(), Violation> {
+        check_known(head, state)?;
+        let stream = state.find(head.stream).map(|(_, stream)| stream).filter(|it| !it.is_received());
+        let mut fields = BlockCollector::new(stream.as_ref().is_some_and(|it| it.awaits_head()));
+        self.decoder.decode(block, |field, size| fields.add(field, size))?;
+        let Some(stream) = stream else { return Ok(()) };
+        if let Err(fault) =
+            fields.finish().and_then(|it| stream.receive_block(it, head.has(frame::END_STREAM)))
+        {
+            state.reject(head.stream, ErrorCode::PROTOCOL_ERROR, fault);
+        }
+        Ok(())
+    }
+
+    /// `keep` adds a part of `payload` to the data of the stream.
+    fn data(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        state: &mut ClientState,
+        keep: impl FnOnce(&mut Pieces, &[u8]),
+    ) -> Result<(), Violation> {
+        check_known(head, state)?;
+        let data = frame::unpadded(head, payload)?;
+        self.window.receive(payload.len());
+        if let Some(update) = self.window.release(payload.len()) {
+            state.output.frame(frame::WINDOW_UPDATE, 0, 0, &update.to_be_bytes());
+        }
+        let Some((key, stream)) = state.find(head.stream) else { return Ok(()) };
+        if !stream.window.receive(payload.len()) {
+            state.reject(head.stream, ErrorCode::FLOW_CONTROL_ERROR, "it exceeds its flow-control window");
+        } else if let Err(fault) = stream.count(data.len(), head.has(frame::END_STREAM)) {
+            state.reject(head.stream, ErrorCode::PROTOCOL_ERROR, fault);
+        } else {
+            keep(&mut stream.data, data);
+            stream.wake_reader();
+            if data.len() < payload.len() {
+                state.release(key, payload.len() - data.len());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn window_update(head: FrameHeader, payload: &[u8], state: &mut ClientState) -> Result<(), Violation> {
+    let increment = frame::stream_id(payload).filter(|increment| *increment > 0 && payload.len() == 4);
+    state.windows.credit(head.stream, increment.ok_or(Violation::protocol("invalid WINDOW_UPDATE"))?);
+    state.find(head.stream).into_iter().for_each(|(_, stream)| stream.wake_writer());
+    Ok(())
+}
+
+fn check_known(head: FrameHeader, state: &ClientState) -> Result<(), Violation> {
+    if head.stream.is_multiple_of(2) || head.stream >= state.next_id {
+        return Err(Violation::protocol("frame for an idle stream"));
+    }
+    Ok(())
+}

@@ -1,0 +1,90 @@
+//! Validates the header blocks of responses (RFC 9113, section 8.3.2).
+
+use http::header::CONTENT_LENGTH;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use portcullis_base::fields::Fields;
+
+use crate::http2::hpack::{Field, Name};
+use crate::http2::parse_length;
+
+/// The size of all fields of a block, in bytes (RFC 9113, section 6.5.2).
+pub const MAX_HEADER_LIST: u32 = 256 * 1024;
+/// Initial capacity, with room for the fields that the gateway adds.
+const LINES: usize = 16;
+const VALUE_BYTES: usize = 400;
+
+pub struct ResponseHead {
+    pub status: StatusCode,
+    pub headers: Fields,
+    /// From Content-Length.
+    pub length: Option<u64>,
+}
+
+pub enum Block {
+    Head(ResponseHead),
+    Trailers(HeaderMap),
+}
+
+/// Takes the fields of one block. An error says what is malformed.
+pub struct BlockCollector {
+    block: Result<Block, &'static str>,
+    lacks_status: bool,
+    /// Remaining size.
+    room: usize,
+}
+
+impl BlockCollector {
+    pub fn new(is_head: bool) -> Self {
+        let block = if is_head {
+            let headers = Fields::with_capacity(LINES, VALUE_BYTES);
+            Block::Head(ResponseHead { status: StatusCode::OK, headers, length: None })
+        } else {
+            Block::Trailers(HeaderMap::new())
+        };
+        Self { block: Ok(block), lacks_status: is_head, room: MAX_HEADER_LIST as usize }
+    }
+
+    pub fn add(&mut self, field: &Field, size: usize) {
+        let Ok(block) = &mut self.block else { return };
+        let outcome = match (field, block) {
+            _ if size > self.room => Err("the fields are too large"),
+            (Field::Status(status), Block::Head(head)) if self.lacks_status => {
+                (head.status, self.lacks_status) = (*status, false);
+                Ok(())
+            }
+            _ if self.lacks_status => Err("it does not start with a valid :status"),
+            // Whitespace around a value is removed, as for HTTP/1.
+            (Field::Header(name, value) | Field::Padded(name, value), block) => block.add(name, value),
+            (Field::Malformed(Name::Quoted(_)), _) => Ok(()),
+            _ => Err("a field is invalid, or only for HTTP/1"),
+        };
+        self.room = self.room.saturating_sub(size);
+        if let Err(fault) = outcome {
+            self.block = Err(fault);
+        }
+    }
+
+    pub fn finish(self) -> Result<Block, &'static str> {
+        self.block.and_then(|block| if self.lacks_status { Err("it has no :status") } else { Ok(block) })
+    }
+}
+
+impl Block {
+    fn add(&mut self, name: &HeaderName, value: &HeaderValue) -> Result<(), &'static str> {
+        match self {
+            Self::Head(head) if name == CONTENT_LENGTH => {
+                let length = parse_length(value.as_bytes()).ok_or("Content-Length is invalid")?;
+                match head.length.replace(length) {
+                    None => head.headers.append(name, value),
+                    Some(first) if first == length => {}
+                    Some(_) => return Err("it has two lengths"),
+                }
+            }
+            Self::Head(head) => head.headers.append(name, value),
+            Self::Trailers(all) => {
+                _ = all.try_append(name, value.clone()).map_err(|_| "too many trailers")?
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,147 @@
+//! State of a stream towards a backend or a node proxy.
+
+use std::collections::VecDeque;
+use std::task::Waker;
+
+use http::{HeaderMap, Method, StatusCode};
+use portcullis_net::windows::Growth;
+
+use super::error::Http2Error;
+use super::response::{Block, ResponseHead};
+use crate::http2::flow::ReceiveWindow;
+use crate::upstream::pieces::Pieces;
+
+/// Interim responses that wait to be read.
+const MAX_INTERIM: usize = 32;
+
+pub struct Stream {
+    pub id: u32,
+    pub interim: VecDeque<ResponseHead>,
+    pub head: Option<ResponseHead>,
+    pub data: Pieces,
+    pub trailers: Option<HeaderMap>,
+    pub window: ReceiveWindow,
+    /// The part of it that the distance of the peer needs.
+    pub growth: Growth,
+    phase: Phase,
+    /// The gateway has ended the stream.
+    pub is_sent: bool,
+    /// Set once nothing more can be sent or received. It does not overtake what has arrived.
+    pub error: Option<Http2Error>,
+    /// When it last sent DATA, among the streams of its connection.
+    pub turn: u64,
+    pub reader: Option<Waker>,
+    /// Set while it waits to send.
+    pub writer: Option<Waker>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Head(Content),
+    /// With the bytes that Content-Length still announces.
+    Body(Option<u64>),
+    Ended,
+}
+
+/// What the method says about the content of the response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Content {
+    AsStated,
+    None,
+    Tunnel,
+}
+
+impl Stream {
+    /// `window` is in bytes.
+    pub fn new(id: u32, method: &Method, is_sent: bool, window: u32) -> Self {
+        let content = match *method {
+            Method::HEAD => Content::None,
+            Method::CONNECT => Content::Tunnel,
+            _ => Content::AsStated,
+        };
+        Self {
+            id,
+            interim: VecDeque::new(),
+            head: None,
+            data: Pieces::default(),
+            trailers: None,
+            window: ReceiveWindow::new(window, window / 2),
+            growth: Growth::default(),
+            phase: Phase::Head(content),
+            is_sent,
+            error: None,
+            turn: 0,
+            reader: None,
+            writer: None,
+        }
+    }
+
+    pub fn awaits_head(&self) -> bool {
+        matches!(self.phase, Phase::Head(_))
+    }
+
+    /// Whether the response is complete.
+    pub fn is_received(&self) -> bool {
+        self.phase == Phase::Ended
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.error.is_some() || self.is_sent && self.is_received()
+    }
+
+    /// An error says what is malformed, here and below.
+    pub fn receive_block(&mut self, block: Block, is_last: bool) -> Result<(), &'static str> {
+        match (block, self.phase) {
+            (Block::Head(head), _) if head.status.is_informational() => {
+                if is_last || head.status == StatusCode::SWITCHING_PROTOCOLS {
+                    return Err("it ends with an interim response");
+                } else if self.interim.len() == MAX_INTERIM {
+                    return Err("too many interim responses");
+                }
+                self.interim.push_back(head);
+            }
+            (Block::Head(head), Phase::Head(content)) => {
+                self.phase = Phase::Body(match (content, head.status) {
+                    (Content::Tunnel, _) => None,
+                    (Content::None, _) | (_, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) => Some(0),
+                    (Content::AsStated, _) => head.length,
+                });
+                self.count(0, is_last)?;
+                self.head = Some(head);
+            }
+            (Block::Trailers(trailers), _) if is_last => {
+                self.count(0, true)?;
+                self.trailers = Some(trailers);
+            }
+            _ => return Err("trailers must end the stream"),
+        }
+        self.wake_reader();
+        Ok(())
+    }
+
+    /// Counts `length` bytes of content.
+    pub fn count(&mut self, length: usize, is_last: bool) -> Result<(), &'static str> {
+        let Phase::Body(left) = self.phase else { return Err("DATA outside of its body") };
+        let left = left.map(|left| left.checked_sub(length as u64).ok_or("it exceeds its Content-Length"));
+        self.phase = match left.transpose()? {
+            Some(1..) if is_last => return Err("it is shorter than its Content-Length"),
+            _ if is_last => Phase::Ended,
+            left => Phase::Body(left),
+        };
+        Ok(())
+    }
+
+    pub fn wake_reader(&self) {
+        self.reader.iter().for_each(Waker::wake_by_ref);
+    }
+
+    pub fn wake_writer(&mut self) {
+        self.writer.take().into_iter().for_each(Waker::wake);
+    }
+
+    pub fn fail(&mut self, error: &Http2Error) {
+        self.error.get_or_insert_with(|| error.clone());
+        self.wake_reader();
+        self.wake_writer();
+    }
+}
