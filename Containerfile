@@ -7,8 +7,9 @@ ARG RUST=1.90
 # Other architectures are cross-compiled, because an emulated compiler takes hours.
 FROM --platform=$BUILDPLATFORM docker.io/library/rust:${RUST}-bookworm AS build
 ARG TARGETARCH
-# `release` builds in less time. `pgo` is `dist` trained with the benchmark, for the architecture of the build only.
-ARG PROFILE=dist
+# `pgo` is `dist`, trained with the benchmark; another architecture cannot be trained, and gets `dist`. That takes half
+# the time, and `release` less.
+ARG PROFILE=pgo
 RUN case $TARGETARCH in amd64) echo x86_64 ;; arm64) echo aarch64 ;; *) uname -m ;; esac >/machine && \
     packages=libcap2-bin && \
     if [ "$(cat /machine)" != "$(uname -m)" ]; then \
@@ -36,7 +37,8 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     touch build.rs crates/*/src/lib.rs src/lib.rs src/main.rs && \
     export MACHINE=$(cat /machine) BUILD_COMMIT=$COMMIT && \
-    program=$(if [ "$PROFILE" = pgo ]; then .ci/build-pgo; else .ci/build-static "$PROFILE"; fi) && \
+    program=$(if [ "$PROFILE" != pgo ]; then .ci/build-static "$PROFILE"; \
+        elif [ "$MACHINE" = "$(uname -m)" ]; then .ci/build-pgo; else .ci/build-static dist; fi) && \
     cp "$program" /usr/bin/portcullis && \
     setcap cap_net_bind_service=p /usr/bin/portcullis
 

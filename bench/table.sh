@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# The table of docs/performance.md: the program of the image, the other two builds, and all peers.
+# The table of docs/performance.md: the program of the image, that of `cargo install`, and all peers.
+# BENCH_PORTCULLIS and BENCH_RELEASE name programs that are already built.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-BENCH_PORTCULLIS=$(.ci/build-static)
-BENCH_PGO=$(.ci/build-pgo)
-cargo build --release --locked --package portcullis
-export BENCH_PORTCULLIS BENCH_PGO BENCH_RELEASE=${CARGO_TARGET_DIR:-target}/release/portcullis
-exec bench/run.py --targets portcullis,release,pgo,peers --slow-rounds 5 "$@"
+[ -n "${BENCH_PORTCULLIS:-}" ] || BENCH_PORTCULLIS=$(.ci/build-pgo)
+[ -n "${BENCH_RELEASE:-}" ] || cargo build --release --locked --package portcullis
+export BENCH_PORTCULLIS BENCH_RELEASE=${BENCH_RELEASE:-${CARGO_TARGET_DIR:-target}/release/portcullis}
+exec bench/run.py --targets portcullis,release,peers --slow-rounds 5 "$@"

@@ -2,7 +2,7 @@
 # Builds the container image and runs it like Kubernetes: with its own user, a read-only file system, no capabilities or only
 # NET_BIND_SERVICE, and the DNS configuration of a pod. Tests restarts, a crash and SIGTERM.
 #
-#   run.sh                builds the image, which takes 10 to 20 minutes the first time
+#   run.sh                builds the image, which takes an hour on two cores
 #   IMAGE=NAME run.sh     uses an existing image
 #   BUILD_FLAGS="…"       further arguments of `podman build`, such as --build-arg PROFILE=release
 #

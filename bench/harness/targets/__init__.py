@@ -18,5 +18,5 @@ PEERS: dict[str, type[Target]] = {
     "caddy": Caddy,
     "pingora": Pingora,
 }
-BUILDS = ("portcullis", "release", "pgo", "baseline")
+BUILDS = ("portcullis", "release", "baseline")
 TARGETS: dict[str, type[Target]] = {**dict.fromkeys(BUILDS, Portcullis), **PEERS}

@@ -38,7 +38,7 @@ pub fn menu() -> Menu {
         .open_choice("compare", "CPU time per operation, beside other servers", harness("bench/run.py"))
         .open_choice(
             "table",
-            "the same for the image, release and PGO builds",
+            "the same for the programs of the image and of cargo install",
             python.clone().line("bench/table.sh"),
         )
         .choice("install-peers", "install those servers", peers)
