@@ -382,7 +382,7 @@ impl Compiled {
             Some(after) => _ = clusters.insert(after.key.clone(), after),
             None => _ = clusters.remove(key),
         }
-        self.report.set(Subject::Cluster(key.clone()), found);
+        self.report.set(Subject::Cluster(key.clone().into()), found);
     }
 
     fn compile_host(&mut self, hosts: &mut Hosts, pattern: &HostPattern) {

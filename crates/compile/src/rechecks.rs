@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use imbl::OrdSet;
-use portcullis_base::shared_map::SharedMap;
+use imbl::{OrdMap, OrdSet};
 
 use super::report::Subject;
 
@@ -13,7 +12,7 @@ use super::report::Subject;
 pub(super) struct Rechecks {
     // Subjects are large, and most slots of these collections are empty.
     in_order: OrdSet<(i64, Arc<Subject>)>,
-    by_subject: SharedMap<Arc<Subject>, i64>,
+    by_subject: OrdMap<Arc<Subject>, i64>,
 }
 
 impl Rechecks {

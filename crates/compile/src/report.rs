@@ -36,7 +36,7 @@ pub enum Subject {
     Host(HostPattern),
     /// Certificates of a host.
     Certificates(HostPattern),
-    Cluster(ClusterKey),
+    Cluster(Box<ClusterKey>),
     /// A host of routes of the Gateway API.
     GatewayHost(HostPattern),
     /// `auth-url` and `mirror-target` of the routes of a host.

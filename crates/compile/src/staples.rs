@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
-use portcullis_base::shared_map::SharedMap;
 use portcullis_certs::map::{Certificate, HostCertificates, Stapling};
 use portcullis_certs::ocsp::{OcspState, OcspStatus, Stapled};
 use portcullis_store::objects::Kind;
@@ -32,9 +32,10 @@ pub struct Demand {
     pub dropped: Vec<Leaf>,
 }
 
-/// Certificates in use, except the generated one, by leaf. Copies share structure.
+/// Certificates in use, except the generated one, by leaf. Copies share structure; a hash trie would take twice the
+/// memory.
 #[derive(Clone, Default)]
-pub(super) struct Leaves(SharedMap<Leaf, Arc<[Use]>>);
+pub(super) struct Leaves(OrdMap<Leaf, Arc<[Use]>>);
 
 /// A certificate in use. Several Secrets can have the same leaf with different chains.
 #[derive(Clone)]

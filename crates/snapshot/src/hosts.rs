@@ -147,7 +147,7 @@ pub struct Host {
     /// `None` for the default backend.
     pub owner: Option<HostOwner>,
     /// Only on listeners, where requests can fall through to the host of another namespace.
-    pub tenure: Option<Tenure>,
+    pub tenure: Option<Box<Tenure>>,
 }
 
 /// The namespace that owns a host. Routes of other namespaces are guests.

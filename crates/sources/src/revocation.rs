@@ -83,7 +83,8 @@ async fn report(results: &Results, batches: &mpsc::Sender<Batch>) {
 
 struct Watcher {
     context: Rc<Context>,
-    certificates: HashMap<Leaf, Watched>,
+    /// Boxed, because up to half of the slots are empty.
+    certificates: HashMap<Leaf, Box<Watched>>,
     lists: Lists,
     directories: Directories,
 }
@@ -126,7 +127,7 @@ impl Watcher {
         let Some(facts) = RevocationFacts::read(certificate.pair.leaf()) else { return };
         let crl = self.join_list(&certificate, &facts, ocsp_fails);
         let _ari = self.directories.watch(&certificate, &facts);
-        self.certificates.insert(leaf, Watched { certificate, ocsp_fails, crl, _ari });
+        self.certificates.insert(leaf, Box::new(Watched { certificate, ocsp_fails, crl, _ari }));
     }
 
     /// A certificate that its list has revoked stays with it, because a responder may be slower than the list.

@@ -170,8 +170,8 @@ pub fn named_objects(ingress: &Ingress, options: &AnnotationOptions) -> BTreeSet
 
 pub(crate) fn class(ingress: &Ingress) -> Class {
     match (&ingress.class, ingress.metadata.annotations.get(CLASS_ANNOTATION)) {
-        (Some(class), _) => Class::Named(class.as_str().into()),
-        (None, Some(class)) => Class::Annotated(class.as_str().into()),
+        (Some(class), _) => Class::Named(shared_name(class)),
+        (None, Some(class)) => Class::Annotated(shared_name(class)),
         (None, None) => Class::None,
     }
 }

@@ -74,9 +74,9 @@ pub struct Owner {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Class {
     /// `spec.ingressClassName`.
-    Named(Box<str>),
+    Named(Arc<str>),
     /// The annotation `kubernetes.io/ingress.class`.
-    Annotated(Box<str>),
+    Annotated(Arc<str>),
     None,
 }
 

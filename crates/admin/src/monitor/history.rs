@@ -22,8 +22,8 @@ pub struct History {
     /// Open client connections, for each sample that was taken.
     pub connections: VecDeque<u64>,
     pub errors: RecentErrors,
-    /// Only hosts that have had traffic.
-    hosts: HashMap<HostPattern, HostHistory>,
+    /// Only hosts that have had traffic. Boxed, because up to half of the slots are empty.
+    hosts: HashMap<HostPattern, Box<HostHistory>>,
     unrouted: Totals,
     handshakes: HandshakeCounts,
 }

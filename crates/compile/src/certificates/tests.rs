@@ -128,7 +128,7 @@ impl World {
     fn any_secret(&mut self, name: &str, origin: SecretOrigin, pair: ParsedPair) -> &mut Self {
         self.put(Object::Secret(Secret {
             metadata: metadata(name),
-            kind: String::new(),
+            kind: "".into(),
             origin,
             pair,
             fields: Default::default(),

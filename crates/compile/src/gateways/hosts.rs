@@ -322,7 +322,7 @@ impl HostBuilder<'_, '_> {
             snippet: options.snippet,
             location_route,
             owner: options.owner,
-            tenure,
+            tenure: tenure.map(Box::new),
         }
     }
 

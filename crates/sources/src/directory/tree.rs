@@ -58,13 +58,33 @@ struct Loaded {
     stamps: Stamps,
     /// Digest of the files; `None` while they are invalid.
     digest: Option<u64>,
-    /// Digest of an invalid manifest. A retry does not parse the same bytes again.
-    invalid_digest: Option<u64>,
     /// Last valid text of a manifest.
     text: Option<Arc<SecretText>>,
     objects: Box<[(ObjectId, u64)]>,
-    unknown: Box<[Unknown]>,
-    diagnostics: Box<[Diagnostic]>,
+    /// `None` for most files.
+    findings: Option<Box<Findings>>,
+}
+
+#[derive(Default)]
+struct Findings {
+    /// Digest of an invalid manifest. A retry does not parse the same bytes again.
+    invalid_digest: Option<u64>,
+    unknown: Vec<Unknown>,
+    diagnostics: Vec<Diagnostic>,
+}
+
+impl Loaded {
+    fn findings(&self) -> &Findings {
+        static NONE: Findings =
+            Findings { invalid_digest: None, unknown: Vec::new(), diagnostics: Vec::new() };
+        self.findings.as_deref().unwrap_or(&NONE)
+    }
+}
+
+impl Findings {
+    fn has_reports(&self) -> bool {
+        !self.diagnostics.is_empty() || !self.unknown.is_empty()
+    }
 }
 
 /// Reason for checking a unit.
@@ -413,7 +433,7 @@ impl Tree {
             && self
                 .units
                 .get(place)
-                .is_some_and(|it| it.invalid_digest == Some(digest) && it.stamps == stamps)
+                .is_some_and(|it| it.findings().invalid_digest == Some(digest) && it.stamps == stamps)
         {
             self.schedule.retry(place, false, now);
             return;

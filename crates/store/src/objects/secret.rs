@@ -7,6 +7,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::names::shared_name;
 use portcullis_certs::keys::{CaCertificate, KeyPair, KeyPairError, KeyPairWarning, Part};
 use portcullis_snapshot::api_keys::ApiKeys;
 use portcullis_snapshot::limit_server::Account;
@@ -36,7 +37,7 @@ const KEY_AND_CERTIFICATE: &str = "istio.io/key-and-cert";
 pub struct Secret {
     pub metadata: Metadata,
     /// `type`, mostly for messages: except for ticket keys, the keys of `data` determine the use of a Secret.
-    pub kind: String,
+    pub kind: Arc<str>,
     pub origin: SecretOrigin,
     /// From `tls.crt` and `tls.key`, or `cert-chain.pem` and `key.pem`. For the latter, both must exist unless the
     /// Secret has the matching type.
@@ -173,7 +174,7 @@ impl Secret {
         let (origin, account) = (SecretOrigin::Object, decode_account(object, diagnostics));
         let secret = Self {
             metadata,
-            kind,
+            kind: shared_name(&kind),
             origin,
             pair,
             fields,
@@ -194,7 +195,7 @@ impl Secret {
     /// A certificate that is served for its own DNS names.
     pub fn from_pair(metadata: Metadata, pair: Result<Arc<KeyPair>, KeyPairError>) -> Self {
         let pair = Some(pair);
-        let kind = "kubernetes.io/tls".into();
+        let kind = shared_name("kubernetes.io/tls");
         let (origin, fields) = (SecretOrigin::PemPair, PairFields::default());
         let (ticket_keys, authorities, client_ca, users) = (None, None, None, None);
         Self {

@@ -50,7 +50,7 @@ impl Checks<'_> {
     }
 
     pub(super) fn about_cluster(&self, key: &ClusterKey) -> Option<&Diagnostic> {
-        let diagnostics = self.configuration.report.about(&Subject::Cluster(key.clone()));
+        let diagnostics = self.configuration.report.about(&Subject::Cluster(key.clone().into()));
         // Diagnostics about the Service itself concern its health check.
         diagnostics.iter().find(|it| it.object.as_ref().is_none_or(|it| it.kind != Kind::Service))
     }

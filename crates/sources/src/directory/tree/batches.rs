@@ -99,7 +99,7 @@ impl Tree {
     fn has_nothing(&self) -> bool {
         self.synced
             && self.objects.is_empty()
-            && self.units.values().all(|unit| unit.diagnostics.is_empty() && unit.unknown.is_empty())
+            && self.units.values().all(|unit| !unit.findings().has_reports())
     }
 
     fn diagnostics_of(&self, place: &Arc<Place>) -> Vec<Diagnostic> {
@@ -116,13 +116,13 @@ impl Tree {
             };
             diagnostics.push(Diagnostic::new(Severity::Error, object_ref(id), "", DUPLICATE, message));
         }
-        for unknown in known.unknown.iter().filter(|it| self.unknown.first(it) == Some(place)) {
+        for unknown in known.findings().unknown.iter().filter(|it| self.unknown.first(it) == Some(place)) {
             let (kind, api_version) = (quoted(&unknown.kind), quoted(&unknown.api_version));
             let message =
                 format!("objects of kind {kind} ({api_version}) are not read (reported once per kind)");
             diagnostics.push(Diagnostic { severity: Severity::Info, ..file_error("UnknownKind", message) });
         }
-        let mut all = known.diagnostics.to_vec();
+        let mut all = known.findings().diagnostics.clone();
         all.extend(diagnostics.into_list());
         all
     }

@@ -20,7 +20,7 @@ use portcullis_store::objects::{Kind, ObjectName};
 use super::super::content::{self, Content, Defined};
 use super::super::diagnostics::file_error;
 use super::super::read::{ReadError, Stamps};
-use super::{Loaded, ObjectId, Place, Tree, object_ref};
+use super::{Findings, Loaded, ObjectId, Place, Tree, object_ref};
 
 impl Tree {
     /// Applies the decoded files of `place`.
@@ -76,17 +76,20 @@ impl Tree {
             self.withdraw(place, &id);
         }
         self.note_unknown(place, &content.unknown);
+        let findings = Findings {
+            invalid_digest: (content.broken && place.unit.key.is_none()).then_some(digest),
+            unknown: content.unknown,
+            diagnostics: content.diagnostics,
+        };
         let loaded = Loaded {
             stamps,
             digest: (!content.broken).then_some(digest),
-            invalid_digest: (content.broken && place.unit.key.is_none()).then_some(digest),
             text: if content.broken { last_good } else { content.text },
             objects: objects.into(),
-            unknown: content.unknown.into(),
-            diagnostics: content.diagnostics.into(),
+            findings: (content.broken || findings.has_reports()).then(|| findings.into()),
         };
         let was_reported = place.unit.files().any(|file| self.reported.contains(file));
-        if was_reported || !loaded.diagnostics.is_empty() || !loaded.unknown.is_empty() {
+        if was_reported || loaded.findings().has_reports() {
             self.dirty.insert(place.clone());
         }
         self.units.insert(place.clone(), Box::new(loaded));
@@ -152,7 +155,7 @@ impl Tree {
     }
 
     fn note_unknown(&mut self, place: &Arc<Place>, unknown: &[Unknown]) {
-        let before = self.units.get(place).map(|known| known.unknown.clone()).unwrap_or_default();
+        let before = self.units.get(place).map(|known| known.findings().unknown.clone()).unwrap_or_default();
         for kind in unknown {
             let first = self.unknown.add(kind, place);
             self.dirty.extend(first);
@@ -192,7 +195,7 @@ impl Tree {
                 .map(|_| ObjectName::new(self.namespace.clone(), place.unit.secret_name()));
             self.stale
                 .insert(place.clone(), of_pair.map_or_else(|| secrets(&known.objects), |name| vec![name]));
-            known.diagnostics = diagnostics.into();
+            known.findings.get_or_insert_default().diagnostics = diagnostics;
             self.dirty.insert(place.clone());
         }
     }
@@ -200,7 +203,8 @@ impl Tree {
     fn keep_silently(&mut self, place: &Arc<Place>, stamps: Stamps) {
         let known = self.units.entry(place.clone()).or_default();
         known.stamps = stamps;
-        (known.digest, known.invalid_digest) = (None, None);
+        known.digest = None;
+        known.findings.iter_mut().for_each(|it| it.invalid_digest = None);
         // A pair has no text to pass on, and the pause after a batch would delay its second file.
         self.outdated |= place.unit.key.is_none();
     }

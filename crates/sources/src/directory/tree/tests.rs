@@ -261,9 +261,9 @@ fn a_retry_does_not_parse_the_same_invalid_manifest_again() {
     fs::write(&path, "{").unwrap();
     let mut tree = Tree::new(vec![folder.path().into()], "pem");
     tree.scan(now);
-    tree.units.values_mut().for_each(|unit| unit.diagnostics = Box::default());
+    tree.units.values_mut().for_each(|unit| unit.findings.as_mut().unwrap().diagnostics.clear());
     tree.tick(now + Duration::from_secs(10));
-    assert!(tree.units.values().all(|unit| unit.diagnostics.is_empty()));
+    assert!(tree.units.values().all(|unit| unit.findings().diagnostics.is_empty()));
     fs::write(&path, ingress_named("completed", "a.test").to_string()).unwrap();
     tree.tick(now + Duration::from_secs(20));
     assert_eq!(outcome(&mut tree), (Some(true), vec![]));
