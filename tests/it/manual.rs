@@ -2,6 +2,7 @@
 
 mod first_ingress;
 mod links;
+mod manifests;
 mod markdown;
 mod recipes;
 mod versions;

@@ -1,5 +1,5 @@
 //! What the exchanges of one worker may take together: open files, memory, encoders, mirrors and buffers
-//! (`docs/limits.md`). All counters belong to the worker.
+//! (`docs/limits.md`, ADR 45). All counters belong to the worker.
 
 mod backends;
 pub mod memory;

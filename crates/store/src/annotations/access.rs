@@ -64,8 +64,8 @@ pub const ROWS: &[Annotation] = annotations! {
         Closes, "`basic` if `auth-secret` is set, otherwise no authentication", "basic", Guard;
     /// Secret with the users and their password hashes in `htpasswd` format: bcrypt (cost up to 16), `$apr1$`, `$1$`,
     /// SHA-256 and SHA-512 (`$5$` and `$6$`, up to 1,000,000 rounds), `{SHA}` or `{SSHA}`.
-    /// It must be in the namespace of the Ingress. If it is missing or has no users, all
-    /// requests get 503. Each worker verifies one slow hash at a time and caches the result.
+    /// `NAMESPACE/NAME` of another namespace requires `allow-cross-namespace-resources`. If it is missing or has no
+    /// users, all requests get 503. Each worker verifies one slow hash at a time and caches the result.
     "auth-secret": ROUTE_SECRET => |stated, secret| stated.auth.secret = Some(secret),
         Ignored, "no users", "users", Guard;
     /// Format of the Secret: `auth-file` has all users in the key `auth`, one per line; `auth-map` has one key per
@@ -80,7 +80,7 @@ pub const ROWS: &[Annotation] = annotations! {
     "satisfy": SATISFY => |stated, satisfy| stated.route.policy.satisfy = Some(satisfy),
         Ignored, "`all`", "any";
     /// For backends that ignore case and a final slash, such as Express and ASP.NET. A request for `/ADMIN` or
-    /// `/admin/` gets **400** if it [avoids the access rules](http.md#readings-of-a-path) of `/admin` that way. Set it
+    /// `/admin/` gets **400** if it [avoids the access rules](paths.md#readings-of-a-path) of `/admin` that way. Set it
     /// on the object with those rules.
     "guard-path-variants": SWITCH => |stated, on| stated.route.policy.guards_variants = Some(on),
         Closes, "`false`", "true", Guard;

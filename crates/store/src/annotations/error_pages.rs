@@ -38,7 +38,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `X-Request-ID`. Its response is sent unchanged, so it must set the status itself. If it does not respond, the
     /// client gets the original status with a text from the gateway. This also applies to errors of the gateway
     /// itself if the default backend is the backend of the route, and whenever it is
-    /// [protected from the client](http.md#error-pages-of-an-application). Responses to gRPC clients are not replaced.
+    /// [protected from the client](error-pages.md#error-pages-of-an-application). Responses to gRPC clients are not replaced.
     "custom-http-errors": STATUSES => |stated, statuses| stated.route.errors.statuses = Some(statuses),
         Ignored, "the setting `custom-http-errors`", "404,502,503";
     /// Replaces only errors of the gateway, such as 502 and 503, but no responses of backends.

@@ -1,4 +1,4 @@
-//! HTTP/2 in paused time, with the h2 crate as the client. Besides the bytes, it checks the limits of `docs/http.md`
+//! HTTP/2 in paused time, with the h2 crate as the client. Besides the bytes, it checks the limits of ADRs 6 and 24
 //! for credit, buffers and the delay of small responses.
 
 use std::cell::RefCell;
