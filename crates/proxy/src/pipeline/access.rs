@@ -15,7 +15,8 @@ pub mod digest;
 mod external;
 pub mod gateway;
 pub mod grants;
-pub mod limits;
+pub mod identities;
+mod limits;
 pub mod listener;
 pub mod login_cache;
 mod mesh_token;
@@ -38,7 +39,7 @@ use portcullis_snapshot::hosts::RoutePolicy;
 
 use self::addresses::Requirement;
 pub use self::external::may_seek_approval;
-use self::limits::{Accepted, Identities};
+use self::identities::{Accepted, Identities};
 use self::oidc::cache::OpenSession;
 use self::outcome::{Challenge, Identity, RuleOutcome, Tally};
 use super::context::RequestContext;

@@ -14,7 +14,7 @@ use portcullis_snapshot::hosts::Route;
 use portcullis_tokens::claims::Claims;
 
 use super::accel::Accel;
-use super::access::limits::Identities;
+use super::access::identities::Identities;
 use super::connection::ClientConnection;
 use super::receive::request::ClientRequest;
 use super::respond::compression::Coding;

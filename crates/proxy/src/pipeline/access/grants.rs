@@ -10,7 +10,7 @@ use portcullis_snapshot::hosts::guards::Guard;
 use portcullis_snapshot::passwords::PasswordAuth;
 use tokio::task::yield_now;
 
-use super::limits::Accepted;
+use super::identities::Accepted;
 use super::password_checks::PasswordCheck;
 use crate::exchange::guards::{Credentials, Grant, OpenGrant};
 use crate::pipeline::receive::request::ClientRequest;
