@@ -63,7 +63,7 @@ fn advice(status: StatusCode, cause: Cause) -> Option<(&'static str, &'static st
         }
         (
             StatusCode::BAD_GATEWAY,
-            "upstream_closed" | "upstream_invalid_response" | "upstream_tls_protocol",
+            "upstream_closed" | "upstream_http2" | "upstream_invalid_response" | "upstream_tls_protocol",
         ) => Some((
             "BackendProtocol",
             "Read the log of the backend. If it expects another protocol, set the annotation backend-protocol to HTTP, \

@@ -120,6 +120,8 @@ struct Attempt<'a> {
     policy: &'a RoutePolicy,
     /// For an idle HTTP/1.1 connection. `None` requires a new one.
     check: Option<IdleCheck>,
+    /// Earlier attempts that a graceful GOAWAY has left unprocessed.
+    handovers: u32,
     patience: Patience<'a>,
 }
 
@@ -249,7 +251,8 @@ impl Upstream {
             };
             let timeouts = Timeouts { send: policy.send_timeout, read: policy.read_timeout };
             let patience = Patience { timeouts, health: choice.health(), may_move };
-            let attempt = Attempt { pools, key: &key, choice: &choice, policy, check, patience };
+            let handovers = tried.handovers;
+            let attempt = Attempt { pools, key: &key, choice: &choice, policy, check, handovers, patience };
             let (delay, newer) = {
                 let waiting = Waiting::start(&choice, &self.deadlines);
                 let outcome = match (retries.rule, key.protocol) {
@@ -384,7 +387,8 @@ impl Upstream {
         head: OutgoingHead<'_>,
         body: AttemptBody<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        let &Attempt { pools, key, choice, policy, .. } = attempt;
+        let &Attempt { pools, key, choice, policy, handovers, .. } = attempt;
+        body.keep_unsent();
         let length = match body.size_hint().exact() {
             // gRPC calls state no length, but most arrive whole. Reading a body would send `100 Continue`.
             None if !head.parts.headers.contains(header::EXPECT) => {
@@ -398,7 +402,10 @@ impl Upstream {
             None => UploadSize::Unknown,
         };
         let size = http2::HeadSize::of(head.parts);
-        let may_use = |open: &SharedConnection| size.is_safe(open.max_header_list());
+        // A backend may take only a few requests on each connection, so each repetition moves to the front of one.
+        let position = if handovers < 2 { u32::MAX } else { 128_u32.checked_shr(handovers).unwrap_or(0) };
+        let may_use =
+            |open: &SharedConnection| size.is_safe(open.max_header_list()) && open.streams() <= position;
         let connect = async || {
             let dial = choice.dial(&self.deadlines, policy.connect_timeout);
             dial.conclude(self.connect_http2(key).await)

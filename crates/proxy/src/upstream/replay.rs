@@ -28,6 +28,8 @@ struct Source<B> {
     body: B,
     has_ended: bool,
     kept: Kept<B>,
+    /// Only the pieces before the last one count for [`MAX_KEPT`].
+    counts_sent: bool,
     /// The part of `kept` that the current attempt has not read.
     unread: Frames,
 }
@@ -54,7 +56,7 @@ impl<B: UploadBody> Replay<B> {
             return Self(None);
         }
         let kept = body.duplicate().map_or_else(|| Kept::Copy(Frames::default()), Kept::Whole);
-        let source = Source { body, has_ended: false, kept, unread: Frames::default() };
+        let source = Source { body, has_ended: false, kept, counts_sent: false, unread: Frames::default() };
         Self(Some(Rc::new(RefCell::new(source))))
     }
 
@@ -133,7 +135,9 @@ impl<B: UploadBody> Source<B> {
     fn keep(&mut self, frame: &Frame<Bytes>) {
         let Kept::Copy(kept) = &mut self.kept else { return };
         match frame.data_ref() {
-            Some(data) if kept.data.len() + data.len() > MAX_KEPT => self.kept = Kept::Lost,
+            Some(data) if kept.data.len() + if self.counts_sent { 0 } else { data.len() } > MAX_KEPT => {
+                self.kept = Kept::Lost
+            }
             _ => kept.push(frame),
         }
     }
@@ -167,6 +171,12 @@ impl Frames {
 }
 
 impl<B: UploadBody> AttemptBody<B> {
+    /// Also keeps the piece that waits for flow control. An HTTP/2 server with the default window can then refuse a
+    /// request of any size.
+    pub fn keep_unsent(&self) {
+        self.0.iter().for_each(|source| source.borrow_mut().counts_sent = true);
+    }
+
     /// Takes the start of the body as far as it has arrived, without waiting. Returns the length if that is all of it.
     pub fn read_ahead(&self, cx: &mut Context<'_>) -> Result<Option<u64>, RequestBodyError> {
         self.0.as_ref().map_or(Ok(Some(0)), |source| source.borrow_mut().read_ahead(cx))

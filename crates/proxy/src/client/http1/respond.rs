@@ -9,7 +9,7 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, DATE, TRAILER, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderValue, Method, StatusCode, Version};
 use http_body::Frame;
 use portcullis_base::message::Response;
@@ -61,7 +61,7 @@ pub(super) async fn respond(
     deadlines: &Deadlines,
     pause_limit: Duration,
 ) -> Result<bool, Incomplete> {
-    let framing = framing(request, response.status(), response.body());
+    let framing = framing(request, response);
     let keep_alive = request.keep_alive && framing != Framing::Close;
     set_connection(response, request.version, keep_alive);
     let mut head = head(response, framing, request.method == Method::HEAD);
@@ -76,12 +76,20 @@ pub(super) async fn respond(
 }
 
 /// RFC 9112, section 6.3.
-fn framing(request: &RequestInfo, status: StatusCode, body: &impl DownloadBody) -> Framing {
+fn framing(request: &RequestInfo, response: &Response<impl DownloadBody>) -> Framing {
+    let status = response.status();
     let bodiless = request.method == Method::HEAD
         || status.is_informational()
         || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    match body.size_hint().exact() {
+    match response.body().size_hint().exact() {
         _ if bodiless => Framing::None,
+        // HTTP/2 allows trailers beside a length.
+        _ if request.trailers
+            && request.version == Version::HTTP_11
+            && response.headers().contains(TRAILER) =>
+        {
+            Framing::Chunked
+        }
         Some(length) => Framing::Length(length),
         None if request.version == Version::HTTP_11 => Framing::Chunked,
         None => Framing::Close,

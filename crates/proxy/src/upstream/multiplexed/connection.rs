@@ -52,6 +52,11 @@ impl SharedConnection {
         self.activity.is_silent()
     }
 
+    /// Number of streams so far.
+    pub fn streams(&self) -> u32 {
+        self.streams.get()
+    }
+
     pub fn has_outlived(&self, lifetime: Lifetime) -> bool {
         lifetime.is_over(self.streams.get(), || self.deadlines().now().since(self.opened))
     }

@@ -424,3 +424,68 @@ async fn sends_no_requests_on_connections_that_timed_out() {
     assert_eq!(answer.err().map(|error| error.reason), Some(FailureReason::ReadTimeout));
     assert!(upstream.forward_plainly(&cluster, &policy, post("")).await.is_ok());
 }
+
+/// Serves the first `requests` of each connection, and then sends a graceful GOAWAY once it has `awaited` bytes of DATA.
+async fn serve_only(mut stream: TcpStream, requests: u32, awaited: u32) -> std::io::Result<()> {
+    use crate::testing::frames::{DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, frame};
+    stream.write_all(&NO_SETTINGS).await?;
+    stream.read_exact(&mut [0; 24]).await?;
+    let (mut served, mut received) = (0, 0);
+    while served < requests || received < awaited {
+        let (length_and_kind, _, id) =
+            (stream.read_u32().await?, stream.read_u8().await?, stream.read_u32().await?);
+        stream.read_exact(&mut vec![0; length_and_kind as usize >> 8]).await?;
+        match length_and_kind as u8 {
+            HEADERS if served < requests => {
+                stream.write_all(&frame(HEADERS, END_HEADERS | END_STREAM, id, &[0x88])).await?;
+                served += 1;
+            }
+            DATA => received += length_and_kind >> 8,
+            _ => {}
+        }
+    }
+    let last = (2 * requests).saturating_sub(1);
+    stream.write_all(&frame(GOAWAY, 0, 0, &[last.to_be_bytes(), [0; 4]].concat())).await?;
+    stream.read_to_end(&mut Vec::new()).await.map(drop)
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_large_upload_is_repeated_if_goaway_excludes_it() {
+    let address = backend(|number, stream| async move {
+        match number {
+            1 => drop(serve_only(stream, 0, 65_535).await),
+            _ => serve(stream, grpc).await,
+        }
+    });
+    let (upload, policy) = (request(Method::POST, vec![b'x'; 300_000]), policy(BackendProtocol::H2c));
+    let answer = upstream().forward_plainly(&cluster(&[address.await]), &policy, upload).await.unwrap();
+    assert_eq!(collect(answer).await.unwrap().0.len(), 300_000);
+}
+
+#[tokio::test(flavor = "local")]
+async fn a_burst_passes_a_backend_that_takes_one_request_on_each_connection() {
+    let address = backend(|_, stream| async move { drop(serve_only(stream, 1, 0).await) });
+    let (upstream, cluster, policy) = (upstream(), cluster(&[address.await]), policy(BackendProtocol::H2c));
+    let requests = (0..80).map(|_| upstream.forward_plainly(&cluster, &policy, request(Method::GET, "")));
+    assert!(join_all(requests).await.iter().all(Result::is_ok));
+}
+
+#[tokio::test(flavor = "local")]
+async fn announced_trailers_reach_an_http1_client_despite_a_length() {
+    let address = backend(|_, stream| {
+        each_stream(stream, h2::server::Builder::new(), |_, mut respond| async move {
+            let head = Response::builder().header("content-length", 2).header("trailer", "x-sum").body(());
+            let mut answer = respond.send_response(head.unwrap(), false).unwrap();
+            answer.send_data("ab".into(), false).unwrap();
+            answer.send_trailers(HeaderMap::from_iter([(name("x-sum"), value("1"))])).unwrap();
+        })
+    });
+    let gateway = gateway(address.await, BackendProtocol::H2c, Deadlines::new()).await;
+    let (mut client, mut response) = (TcpStream::connect(gateway).await.unwrap(), String::new());
+    client
+        .write_all(b"GET / HTTP/1.1\r\nhost: h\r\nte: trailers\r\nconnection: close\r\n\r\n")
+        .await
+        .unwrap();
+    client.read_to_string(&mut response).await.unwrap();
+    assert!(response.ends_with("\r\n2\r\nab\r\n0\r\nx-sum: 1\r\n\r\n"), "{response}");
+}
