@@ -182,7 +182,7 @@ fn only_so_many_renewals_of_a_namespace_wait_for_a_silent_provider() {
     let site = Site::new();
     let (_gateway, browser) = visit(renewing(&site).workers(1));
     let mut browsers = vec![browser; LIMIT + 4];
-    browsers.iter_mut().for_each(|it| _ = it.log_in(&site.provider, "/", &ann()));
+    browsers.iter_mut().for_each(|it| it.log_in(&site.provider, "/", &ann()));
     until_overdue();
     let _silence = site.provider.state.lock().unwrap();
     let statuses: Vec<_> = thread::scope(|scope| {
