@@ -105,6 +105,59 @@ fn hosts_are_served_with_verifiable_certificates_from_the_first_connection() {
 }
 
 #[test]
+fn paths_of_a_host_have_their_own_targets() {
+    for (flag, expected) in
+        [("", ["/v1.0/users?page=2", "/v1.0"]), (" --strip-prefix", ["/users?page=2", "/"])]
+    {
+        let (home, web, api) = (Home::new(), Backend::echo(), Backend::echo());
+        let proxy =
+            home.start(&format!("proxy app.test {} app.test/v1.0/ {}{flag}", web.address(), api.address()));
+        let mut client = Client::tls(([127, 0, 0, 1], proxy.https).into(), Some("app.test"));
+        for target in ["/v1.0/users?page=2", "/v1.0", "/v1.01", "/v1-0/users"] {
+            assert_eq!(client.ask(format!("GET {target} HTTP/1.1\r\nHost: app.test\r\n\r\n")).status, 200);
+        }
+        let targets =
+            |backend: &Backend| backend.requests().into_iter().map(|it| it.target).collect::<Vec<_>>();
+        assert_eq!(targets(&api), expected);
+        assert_eq!(targets(&web), ["/v1.01", "/v1-0/users"]);
+        let log = fs::read_to_string(home.path("log")).unwrap();
+        assert!(log.contains(&format!("https://app.test:{}/v1.0  ->", proxy.https)), "{log}");
+        assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
+    }
+}
+
+#[test]
+fn a_silent_target_has_a_year_unless_a_variable_limits_it() {
+    let home = Home::new();
+    let mut command = home.command("proxy app.test 3000 --save app.yaml");
+    assert!(command.env("PORTCULLIS_PROXY_SEND_TIMEOUT", "5s").output().unwrap().status.success());
+    let saved = fs::read_to_string(home.path("app.yaml")).unwrap();
+    assert!(
+        saved.contains(r#"proxy-read-timeout: "31536000""#) && !saved.contains("send-timeout"),
+        "{saved}"
+    );
+}
+
+#[test]
+fn a_folder_gets_hints_about_what_has_no_effect() {
+    let home = Home::new();
+    assert!(home.run("proxy app.test 3000 --save site/app.yaml", "").status.success());
+    let manifests = fs::read_to_string(home.path("site/app.yaml")).unwrap();
+    let without_tls = manifests.lines().filter(|line| !line.contains("tls:") && !line.contains("- hosts:"));
+    fs::write(home.path("site/app.yaml"), without_tls.collect::<Vec<_>>().join("\n")).unwrap();
+    fs::write(home.path("site/settings.yaml"), "proxy-body-size: 8m\n").unwrap();
+    let log_of = |line| {
+        let _gateway = home.start(line);
+        let log = || fs::read_to_string(home.path("log")).unwrap();
+        eventually("the hint about spec.tls", || log().contains("TlsNotRequested"));
+        log()
+    };
+    let hint = "add --settings site/settings.yaml";
+    assert!(log_of("serve site --local-ca").contains(hint));
+    assert!(!log_of("serve site --local-ca --settings site/settings.yaml").contains(hint));
+}
+
+#[test]
 fn ctrl_c_does_not_wait_for_a_websocket() {
     let upgrade = "Upgrade: websocket\r\nConnection: Upgrade\r\n\r\n";
     let backend =

@@ -79,6 +79,15 @@ test("charts have a scale and fill their width from the first sample on", async 
   assert.ok(plot && line && line.width >= plot.width - 1, JSON.stringify([plot, line]));
 });
 
+test("plots stay in one row if a reading is long", async () => {
+  const tops = await page.evaluate(() => {
+    const reading = Object.assign(document.createElement("span"), { innerText: "p99 1,000 ms" });
+    document.querySelector(".readings")?.append(reading);
+    return [...document.querySelectorAll(".plot")].slice(0, 2).map((plot) => plot.getBoundingClientRect().top);
+  });
+  assert.equal(tops[0], tops[1]);
+});
+
 test("a TCP service without a reachable endpoint leads to its repair", async () => {
   database.stop();
   await once(net.connect(databasePort, "127.0.0.1").resume(), "close");
@@ -92,4 +101,12 @@ test("a TCP service without a reachable endpoint leads to its repair", async () 
   await assertAccessibleEverywhere("ports");
   await page.getByRole("link", { name: "Repair" }).click();
   await shows(page, ".problem", `TCP port ${databasePort}`, `Start the backend at 127.0.0.1:${database.port}`);
+});
+
+test("the row of a host shows a configuration error, and how access differs", async () => {
+  const open = JSON.stringify(ingress("shop", ["shop.example.com"], { "proxy-read-timeout": "soon" }));
+  gateway.write("open", [JSON.parse(open.replace('"web"', '"open"').replace('"/"', '"/open"'))]);
+  await page.goto(`${gateway.url}#/`);
+  await shows(page, "tr", "shop.example.com", "access by route: open; address or password", "configuration error");
+  assert.equal(await page.locator(".tag.bad").count(), 1);
 });

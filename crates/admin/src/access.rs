@@ -1,5 +1,6 @@
 //! Who may use a route. The texts contain no content of a Secret, and no URL that could have credentials.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use portcullis_base::diagnostics::Short;
@@ -115,10 +116,9 @@ impl<'a> Access<'a> {
         }
     }
 
-    pub fn summary_of_host(host: &ServedHost) -> Option<String> {
-        let mut all = host.routes.iter().map(|served| Access::of(host, served).summary());
-        let first = all.next()?;
-        if all.all(|other| other == first) { first } else { Some("differs by route".into()) }
+    /// The different summaries of the routes.
+    pub fn summaries_of_host(host: &ServedHost) -> BTreeSet<Option<String>> {
+        host.routes.iter().map(|served| Access::of(host, served).summary()).collect()
     }
 
     /// With the blocklist of addresses, which applies to all routes and so is not in the summary.

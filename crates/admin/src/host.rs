@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use http::StatusCode;
 use ipnet::IpNet;
-use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, quoted};
 use portcullis_base::names::HostPattern;
 use serde::Serialize;
 
@@ -73,11 +73,6 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
     let (host, configuration) = (&verdict.host.pattern, &observed.survey.configuration);
     let (snapshot, objects) = (&configuration.snapshot, verdict.objects(configuration));
 
-    let reasons: BTreeSet<_> = verdict.problems.iter().map(|problem| problem.reason).collect();
-    let diagnostics = objects
-        .iter()
-        .flat_map(|object| configuration.about(object))
-        .filter(|it| it.severity > Severity::Info && !reasons.contains(it.reason));
     let (log, name) = (state.monitor.changes(), host.to_string());
     let object_names: Vec<_> = objects.iter().map(ToString::to_string).collect();
     let changes = log.iter().filter(|change| concerns(change, &name, &object_names));
@@ -98,7 +93,7 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
             .iter()
             .map(|problem| ProblemJson::new(problem, &Reach::default()))
             .collect(),
-        diagnostics: diagnostics.take(DIAGNOSTICS).collect(),
+        diagnostics: verdict.other_diagnostics(configuration).take(DIAGNOSTICS).collect(),
         changes: changes.clone().take(CHANGES).map(ChangeJson::new).collect(),
         traffic: Charts::new(&observed.history, Some(host), changes),
         listeners: verdict.host.listeners().take(LISTENERS).map(|listener| &*listener.id).collect(),

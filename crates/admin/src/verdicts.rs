@@ -1,8 +1,9 @@
 //! `/api/v1/verdicts`: the state of each host, the worst first.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
+use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::expires_soon;
 use serde::Serialize;
@@ -41,6 +42,9 @@ pub struct VerdictJson<'a> {
     expires: Option<i64>,
     soon: bool,
     access: Option<String>,
+    /// `None` stands for routes without access rules.
+    access_variants: BTreeSet<Option<String>>,
+    configuration_errors: usize,
 }
 
 impl<'a> VerdictJson<'a> {
@@ -48,6 +52,8 @@ impl<'a> VerdictJson<'a> {
         let (problem, series) = (verdict.problems.first(), history.of(&verdict.host.pattern));
         let minute = series.map(Series::last_minute).unwrap_or_default();
         let pair = verdict.certificate.as_ref().map(|certificate| &certificate.pair);
+        let access_variants = Access::summaries_of_host(&verdict.host);
+        let diagnostics = verdict.other_diagnostics(&survey.configuration);
         Self {
             host: &verdict.host.pattern,
             state: verdict.state(),
@@ -67,7 +73,12 @@ impl<'a> VerdictJson<'a> {
                 .collect(),
             expires: pair.map(|pair| pair.accepted_until),
             soon: pair.is_some_and(|pair| expires_soon(pair, survey.at)),
-            access: Access::summary_of_host(&verdict.host),
+            access: match access_variants.len() {
+                0 | 1 => access_variants.first().cloned().flatten(),
+                _ => Some("differs by route".into()),
+            },
+            access_variants,
+            configuration_errors: diagnostics.filter(|it| it.severity == Severity::Error).count(),
         }
     }
 }

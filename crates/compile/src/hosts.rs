@@ -20,6 +20,7 @@ use ahash::HashMap;
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::domains::is_for_development;
 use portcullis_base::work;
 use portcullis_settings::Settings;
 use portcullis_snapshot::clusters::ClusterMap;
@@ -216,6 +217,16 @@ impl<'a> Hosts<'a> {
             let consequence = "redirects only the paths of its own namespace to HTTPS. For the whole host, add \
                                spec.tls to an Ingress of the owner";
             found.extend(residents.report(guest, "spec.tls".into(), Severity::Warning, consequence));
+        }
+        if self.settings.local_ca && !has_tls && is_for_development(&residents.host.to_string()) {
+            let message = format!(
+                "The local CA issues no certificate for {0}. To get one, add tls: [{{ hosts: [\"{0}\"] }}] to spec.",
+                residents.host
+            );
+            let report = |set: &Arc<RouteSet>| {
+                Diagnostic::new(Severity::Warning, set.object(), "spec.tls", "TlsNotRequested", message)
+            };
+            found.extend(residents.own().next().map(report));
         }
         has_tls
     }

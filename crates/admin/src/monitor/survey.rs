@@ -5,7 +5,7 @@ use std::mem;
 use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
-use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::Certificate;
@@ -258,5 +258,16 @@ impl HostVerdict {
             .chain(self.problems.iter().filter_map(|problem| problem.object.clone()))
             .chain(self.secret())
             .collect()
+    }
+
+    /// Errors and warnings about the objects of the host that are not among its problems.
+    pub fn other_diagnostics<'a>(
+        &'a self,
+        configuration: &'a Configuration,
+    ) -> impl Iterator<Item = &'a Diagnostic> {
+        let all = self.objects(configuration).into_iter().flat_map(|object| configuration.about(&object));
+        all.filter(|it| {
+            it.severity > Severity::Info && self.problems.iter().all(|problem| problem.reason != it.reason)
+        })
     }
 }

@@ -47,6 +47,8 @@ interface Verdict {
   expires: Time | null;
   soon: boolean;
   access: string | null;
+  access_variants: (string | null)[];
+  configuration_errors: number;
 }
 
 interface Port {

@@ -76,9 +76,13 @@ pub(super) fn key(
     }
     match patterns.compile(set, path) {
         Ok(compiled) => {
-            let wanted = rule.effects.rewriting.target.as_ref().map_or(0, |target| target.groups());
-            if compiled.groups() < wanted && !set.is_canary() {
+            let target = rule.effects.rewriting.target.as_ref().filter(|_| !set.is_canary());
+            let wanted = target.map_or(0, |target| target.groups());
+            if compiled.groups() < wanted {
                 found.push(missing_group(set, rule, wanted, compiled.groups()));
+            }
+            if target.is_some_and(|target| target.as_str() == "/") && is_plain_prefix(rule) {
+                found.push(rest_dropped(set, rule));
             }
             Ok((PathMatch::Pattern, path.clone()))
         }
@@ -159,6 +163,22 @@ fn missing_group(set: &RouteSet, rule: &Rule, wanted: usize, groups: usize) -> D
         quoted(&rule.path)
     );
     about_path(set, rule, Severity::Warning, "MissingGroup", message)
+}
+
+fn is_plain_prefix(rule: &Rule) -> bool {
+    rule.path_type != PathType::Exact && !rule.path.contains(['$', '(', '*', '+', '[', '?'])
+}
+
+/// `rewrite-target: /` replaces the whole path. Until ingress-nginx 0.22, it replaced only the prefix.
+fn rest_dropped(set: &RouteSet, rule: &Rule) -> Diagnostic {
+    let prefix = rule.path.trim_end_matches('/');
+    let message = format!(
+        "rewrite-target sends all requests below {} to /. To remove only the prefix, use the path {} with \
+         rewrite-target: /$2.",
+        quoted(&rule.path),
+        quoted(&format!("{prefix}(/|$)(.*)"))
+    );
+    about_path(set, rule, Severity::Warning, "RewriteDropsPath", message)
 }
 
 /// The prefix `/` matches the same paths as a regular expression.

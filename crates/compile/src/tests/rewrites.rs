@@ -191,6 +191,18 @@ fn missing_capture_groups_are_reported() {
 }
 
 #[test]
+fn a_rewrite_that_drops_the_rest_of_a_path_is_reported() {
+    let reasons = |path: &str, target: &str| {
+        let shop = ingress("shop").path("a.test", path, "shop").annotation(TARGET, target);
+        reasons_of(&World::new([shop.object()]), "shop")
+    };
+    assert_eq!(reasons("/api", "/"), ["RewriteDropsPath"]);
+    for (path, target) in [("/", "/"), ("/api$", "/"), ("/api/.*", "/"), ("/api", "/index.html")] {
+        assert!(reasons(path, target).is_empty(), "{path} to {target}");
+    }
+}
+
+#[test]
 fn an_invalid_rewrite_target_rejects_all_requests() {
     let with = |target: &str| ingress("shop").path("a.test", "/shop", "shop").annotation(TARGET, target);
     let mut world = World::new([with("ftp://evil.test/$1").object()]);

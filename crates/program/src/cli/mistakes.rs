@@ -11,6 +11,7 @@ use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use portcullis_base::names::HostName;
 use portcullis_base::text::printable;
 use portcullis_settings::schema::field;
+use portcullis_sources::directory::content::SETTINGS_FILES;
 use portcullis_store::manifest::has_manifest_extension;
 
 use super::output::Text;
@@ -166,6 +167,12 @@ pub fn about_path(path: &Path) -> Option<String> {
         return None;
     };
     Some(format!("{name}: {advice}"))
+}
+
+/// A warning about a settings file among the manifests of `folder`.
+pub fn unread_settings(folder: &Path) -> Option<String> {
+    let file = SETTINGS_FILES.iter().map(|name| folder.join(name)).find(|file| file.is_file())?;
+    Some(format!("settings are not read from a folder of manifests: add --settings {}", file.display()))
 }
 
 pub fn warn_about_paths(paths: &[PathBuf]) {

@@ -4,6 +4,7 @@ mod login;
 mod sharing;
 mod site;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
 use std::net::{AddrParseError, IpAddr, Ipv4Addr, TcpListener};
@@ -37,7 +38,7 @@ use crate::running::{self, Registry};
 use crate::supervisor::Shutdown;
 use login::{Login, LoginArgs};
 use sharing::{Client, Offer, Options, Server, Sites};
-use site::Site;
+use site::{Shared, Site};
 
 /// Serve hosts over HTTPS and forward their requests, without any configuration file
 ///
@@ -45,11 +46,15 @@ use site::Site;
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   portcullis proxy app.localhost 3000 api.localhost http://127.0.0.1:4000
+  portcullis proxy app.localhost 3000 app.localhost/api 4000 --strip-prefix
   portcullis proxy shop.example.com 3000 --acme-email you@example.com")]
 pub struct ProxyArgs {
-    /// Pairs of a host name and its target: a local port, HOST:PORT, a URL or unix:/PATH
+    /// Pairs of a host name, optionally with a path, and its target: a local port, HOST:PORT, a URL or unix:/PATH
     #[arg(required = true, value_name = "HOST TARGET")]
     sites: Vec<String>,
+    /// Remove the path of a site from its requests: /api/users reaches the target of HOST/api as /users
+    #[arg(long)]
+    strip_prefix: bool,
     /// HTTP port, which redirects to HTTPS [default: the first free one from 8080; 80 with --acme-email]
     #[arg(long, value_name = "PORT", env = "PORTCULLIS_HTTP_PORT", value_parser = value_parser!(u16).range(1..))]
     http_port: Option<u16>,
@@ -120,7 +125,10 @@ impl ProxyArgs {
                 return Ok(ExitCode::from(WRONG_USAGE));
             }
         };
-        let manifests = site::manifests(&sites, login.as_ref(), &suffix);
+        let manifests = site::manifests(
+            &sites,
+            Shared { login: login.as_ref(), strip_prefix: self.strip_prefix, suffix: &suffix },
+        );
         if let Some(file) = &self.save {
             save(file, &manifests, login.is_some())?;
             let flags = self.serve_flags(&self.options(&sites), self.ports(&sites, &[], None));
@@ -133,7 +141,7 @@ impl ProxyArgs {
             prepare_local_ca(&state_dir)?;
         }
         stop_with_terminal();
-        let hosts = sites.iter().map(|site| site.host.to_string()).collect();
+        let hosts = sites.iter().map(Site::place).collect();
         self.serve(&state_dir, &sites, Sites { hosts, manifests }, login.is_some())
     }
 
@@ -234,6 +242,9 @@ impl ProxyArgs {
                 ));
             }
         }
+        if self.strip_prefix && sites.iter().all(|site| site.prefix.is_empty()) {
+            return Err("--strip-prefix: no host has a path: write one, as in app.localhost/api 4000".into());
+        }
         // A port that is selected later is never that of a target.
         let [http, https] = self.fixed_ports().map(Option::unwrap_or_default);
         check_targets(&sites, Ports { http, https, admin: 0 })?;
@@ -324,18 +335,18 @@ impl ProxyArgs {
 
     fn print_sites(&self, sites: &[Site], https_port: u16, has_login: bool) {
         let port = if https_port == 443 { String::new() } else { format!(":{https_port}") };
-        let url = |site: &Site| format!("https://{}{port}", site.host);
+        let url = |site: &Site| format!("https://{}{port}{}", site.host, site.prefix);
+        let hosts: BTreeSet<_> = sites.iter().map(|site| site.host.to_string()).collect();
         let width = sites.iter().map(|site| url(site).len()).max().unwrap_or_default();
         outln!();
         sites.iter().for_each(|site| outln!("  {:width$}  ->  {}", url(site), site.target.url()));
         if has_login {
             outln!();
             outln!("The client at the provider needs these redirect URIs:");
-            sites.iter().for_each(|site| outln!("  {}{CALLBACK_PATH}", url(site)));
+            hosts.iter().for_each(|host| outln!("  https://{host}{port}{CALLBACK_PATH}"));
         }
-        let hosts = sites.iter().map(|site| site.host.to_string());
         let unresolved: Vec<_> =
-            hosts.filter(|host| !is_within(host, "localhost") && !host.contains('*')).collect();
+            hosts.into_iter().filter(|host| !is_within(host, "localhost") && !host.contains('*')).collect();
         if self.acme_email.is_none() && !unresolved.is_empty() {
             outln!();
             outln!("If a name does not resolve, add this to /etc/hosts: 127.0.0.1 {}", unresolved.join(" "));

@@ -48,7 +48,10 @@ impl Serve {
         let inputs = self.args.inputs(std::env::vars_os());
         let settings = inputs.load().map_or_else(|_| inputs.log_settings(), |loaded| loaded.settings);
         let logging = Rc::new(Logging::start(&settings)?);
-        for advice in settings.manifests.iter().filter_map(|path| mistakes::about_path(path)) {
+        let paths = settings.manifests.iter();
+        let unread =
+            paths.clone().filter(|_| inputs.file.is_none()).filter_map(|it| mistakes::unread_settings(it));
+        for advice in paths.filter_map(|path| mistakes::about_path(path)).chain(unread) {
             tracing::warn!("{advice}");
         }
         Ok(supervisor::run(arguments, logging.clone(), shutdown).unwrap_or_else(|error| {

@@ -1,6 +1,7 @@
 //! Documents whose `kind` or `apiVersion` is missing or not read.
 
 use portcullis_base::diagnostics::quoted;
+use portcullis_settings::schema;
 
 use super::words::nearest;
 use crate::objects::{Element, Kind};
@@ -50,6 +51,11 @@ pub fn untyped(document: &Element<'_>) -> String {
             if let Some((key, _)) = entries.iter().find(|(key, _)| is_misspelled(key)) {
                 return format!("the document has no {meant}: correct the field {}", quoted(key));
             }
+        }
+        if !entries.is_empty() && entries.iter().all(|(key, _)| schema::field(key).is_some()) {
+            return "the document has settings, not an object: move the file out of the folder, and name it with \
+                    --settings FILE"
+                .into();
         }
     }
     match (document.get_str("apiVersion"), document.get_str("kind")) {

@@ -87,7 +87,8 @@ function hostRow(host) {
     {},
     h("a", { href: hostLink(host.host), "data-row": true }, host.host === "*" ? "* (any host)" : host.host),
     moreHosts(host.cause, host.more),
-    host.access && h("small", { class: "tag" }, h("span", { class: "unseen" }, "Access: "), host.access),
+    accessTag(host),
+    host.configuration_errors > 0 && h("small", { class: "tag bad" }, "configuration error"),
     host.message && h("p", {}, host.message),
     h("p", { class: "phone" }, commas(summary)),
   );
@@ -102,6 +103,15 @@ function hostRow(host) {
     h("td", { class: "number traffic" }, minuteBars(host.minutes), h("span", {}, perSecond(host.rate))),
     h("td", { class: `number ${errors > 0.01 ? "bad" : ""}` }, percent(errors)),
   );
+}
+
+/** @param {Verdict} host */
+function accessTag({ access, access_variants: variants }) {
+  const text =
+    variants.length > 1
+      ? `access by route: ${variants.map((variant) => variant ?? "open").join("; ")}`
+      : [h("span", { class: "unseen" }, "Access: "), access];
+  return access && h("small", { class: "tag" }, text);
 }
 
 /** @param {Verdict} host */

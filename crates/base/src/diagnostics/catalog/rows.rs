@@ -120,6 +120,8 @@ topics! {
         PassthroughWithoutRoot: "`ssl-passthrough` needs a host and the path `/`.", "Add that rule.";
         PathConflict: "An older object has the same host and path.", "Change the path or the host.";
         PathNormalised: "A path is used in its canonical form.", "Write it in that form.";
+        RewriteDropsPath: "`rewrite-target: /` replaces the whole path, not only the prefix.",
+            "Follow the [recipe](recipes.md#rewrite); for a single path, end it with `$`.";
         PathsArePatterns: "Another Ingress makes all paths of the host regular expressions.",
             "Check that the paths still match only what they should.";
         RouteClosed: "The route responds with 503, because a restriction cannot be enforced.",
@@ -302,6 +304,7 @@ topics! {
         SecretNotFound: "A Secret does not exist in the namespace.", "Create it, or correct the name.";
         TlsHostWithoutRule: "A host in `spec.tls` has no rule.", "Add a rule, or remove the host.";
         TlsIgnored: "The rules have no host, so the Secret in `spec.tls` is not used.", "Add a host.";
+        TlsNotRequested: "The local CA is enabled, but the Ingress has no `spec.tls`.", "List the host there.";
         TooManyCertificates: "The chain has too many certificates.", "Keep only the leaf and its intermediates.";
         TooManyNames: "The certificate has too many names.", "Split it.";
         TooManyTicketKeys: "The Secret has more than 16 session ticket keys.", "Remove the oldest.";

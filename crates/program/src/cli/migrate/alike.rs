@@ -43,6 +43,7 @@ const REASONS: &[&str] = &[
     "PathsArePatterns",
     "ResourceBackend",
     "RevocationListExpired",
+    "RewriteDropsPath",
     "SecretNotFound",
     "ServiceNotFound",
     "ServicePortNotFound",

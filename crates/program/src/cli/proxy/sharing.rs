@@ -66,6 +66,7 @@ impl Options {
 
 #[derive(Serialize, Deserialize)]
 pub struct Sites {
+    /// Each with its path, if it has one.
     pub hosts: Vec<String>,
     pub manifests: String,
 }

@@ -12,8 +12,27 @@ use serde_json::json;
 
 use super::login::Login;
 
+/// Development servers keep WebSockets quiet, and requests wait at breakpoints. The annotations need a number.
+const YEAR_IN_SECONDS: &str = "31536000";
+/// Annotations, and the variables that set them for the whole gateway instead.
+const TIMEOUTS: [(&str, &str); 2] = [
+    ("proxy-read-timeout", "PORTCULLIS_PROXY_READ_TIMEOUT"),
+    ("proxy-send-timeout", "PORTCULLIS_PROXY_SEND_TIMEOUT"),
+];
+
+/// What applies to all sites of a command.
+#[derive(Clone, Copy, Default)]
+pub struct Shared<'a> {
+    pub login: Option<&'a Login>,
+    pub strip_prefix: bool,
+    /// At most 8 characters that separate the names of the objects from those of other commands.
+    pub suffix: &'a str,
+}
+
 pub struct Site {
     pub host: HostPattern,
+    /// Without a final slash, so empty for the whole host.
+    pub prefix: String,
     pub target: ProxyTarget,
 }
 
@@ -25,7 +44,7 @@ pub struct ProxyTarget {
     socket: Option<String>,
 }
 
-/// Parses `HOST TARGET…`.
+/// Parses `HOST[/PATH] TARGET…`.
 pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
     if let Some(advice) = misplaced(words) {
         return Err(advice);
@@ -39,17 +58,18 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
     }
     let mut sites: Vec<Site> = Vec::new();
     for [host, target] in pairs {
-        let host = parse_host(host).map_err(|reason| format!("host {}: {reason}", quoted(host)))?;
+        let (host, prefix) =
+            parse_place(host).map_err(|reason| format!("host {}: {reason}", quoted(host)))?;
         // Not quoted, because a URL can contain a password.
         let target = match socket_path(target) {
             Some(path) => path.map_err(|error| error.to_string()).and_then(ProxyTarget::of_socket),
             None => ProxyTarget::parse(target).map_err(str::to_owned),
         };
-        let target = target.map_err(|reason| format!("target of {host}: {reason}"))?;
-        if sites.iter().any(|site| site.host == host) {
-            return Err(format!("{host} has two targets: list each host once"));
+        let target = target.map_err(|reason| format!("target of {host}{prefix}: {reason}"))?;
+        if sites.iter().any(|site| site.host == host && site.prefix == prefix) {
+            return Err(format!("{host}{prefix} has two targets: give one a path, as in {host}{prefix}/api"));
         }
-        sites.push(Site { host, target });
+        sites.push(Site { host, prefix, target });
     }
     Ok(sites)
 }
@@ -57,7 +77,7 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
 /// Other orders and separators than `HOST TARGET`.
 fn misplaced(words: &[String]) -> Option<String> {
     let is_target = |word: &str| ProxyTarget::parse(word).is_ok();
-    let is_host = |word: &str| parse_host(word).is_ok();
+    let is_host = |word: &str| parse_place(word).is_ok();
     let write = |reason: &str, host: &str, target: &str| {
         Some(format!("{reason}: write portcullis proxy {host} {target}"))
     };
@@ -92,27 +112,41 @@ fn misplaced(words: &[String]) -> Option<String> {
     }
 }
 
+/// The host and the prefix of `HOST[/PATH]`.
+fn parse_place(text: &str) -> Result<(HostPattern, String), String> {
+    if text.starts_with("http://") {
+        return Err(
+            "write only the name, without http://: it is served over HTTPS, and HTTP redirects there".into(),
+        );
+    }
+    let text = text.strip_prefix("https://").unwrap_or(text).trim_end_matches('/');
+    let (host, prefix) = text.split_at(text.find('/').unwrap_or(text.len()));
+    let host = parse_host(host)?;
+    let is_plain = |segment: &str| {
+        !matches!(segment, "" | "." | "..")
+            && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~@".contains(&byte))
+    };
+    if !prefix.split('/').skip(1).all(is_plain) {
+        return Err(format!(
+            "write a plain prefix such as {host}/api, which includes all paths below it; for other routes, use \
+             --save FILE and edit the file"
+        ));
+    }
+    Ok((host, prefix.into()))
+}
+
 fn parse_host(text: &str) -> Result<HostPattern, String> {
-    let text = text.strip_prefix("https://").map_or(text, |rest| rest.trim_end_matches('/'));
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("expected a name such as app.localhost, followed by its target".into());
     }
     if let Ok(address) = text.parse::<IpAddr>() {
         return Ok(HostPattern::Exact(address.into()));
     }
-    if text.starts_with("http://") {
-        return Err(
-            "write only the name, without http://: it is served over HTTPS, and HTTP redirects there".into(),
-        );
-    }
     if text.contains(',') {
         return Err("write one name, then its target, and repeat that for each host".into());
     }
     if !text.is_ascii() {
         return Err("write an international name in its ASCII form (Punycode), which starts with xn--".into());
-    }
-    if text.contains('/') {
-        return Err("write only the name: for routes by path, use --save FILE and edit the file".into());
     }
     if text.contains(':') && !is_address(text) {
         return Err("write only the name, and set the port of the gateway with --https-port".into());
@@ -185,6 +219,8 @@ impl ProxyTarget {
 
     fn annotations(&self) -> Vec<(&'static str, &str)> {
         let mut annotations = vec![("proxy-body-size", "0")];
+        let unset = TIMEOUTS.into_iter().filter(|(_, variable)| std::env::var_os(variable).is_none());
+        annotations.extend(unset.map(|(annotation, _)| (annotation, YEAR_IN_SECONDS)));
         if self.https {
             annotations.push(("backend-protocol", "HTTPS"));
         }
@@ -196,14 +232,32 @@ impl ProxyTarget {
     }
 }
 
-/// `suffix` of at most 8 characters separates the names of the objects from those of other commands.
-pub fn manifests(sites: &[Site], login: Option<&Login>, suffix: &str) -> String {
-    let sites = sites.iter().zip(1..).map(|(site, number)| site.manifest(number, login, suffix));
-    sites.chain(login.map(|login| login.secret.clone())).collect::<Vec<_>>().join("---\n")
+pub fn manifests(sites: &[Site], shared: Shared<'_>) -> String {
+    let sites = sites.iter().zip(1..).map(|(site, number)| site.manifest(number, shared));
+    sites.chain(shared.login.map(|login| login.secret.clone())).collect::<Vec<_>>().join("---\n")
 }
 
 impl Site {
-    fn manifest(&self, number: usize, login: Option<&Login>, suffix: &str) -> String {
+    /// Such as `app.localhost/api`.
+    pub fn place(&self) -> String {
+        format!("{}{}", self.host, self.prefix)
+    }
+
+    /// The path of the rule, its type, and the annotations that go with it.
+    fn route(&self, strip_prefix: bool) -> (String, &'static str, Vec<(&'static str, &str)>) {
+        match self.prefix.as_str() {
+            "" => ("/".into(), "Prefix", Vec::new()),
+            prefix if strip_prefix => (
+                format!("{}(/|$)(.*)", prefix.replace('.', r"\.")),
+                "ImplementationSpecific",
+                vec![("rewrite-target", "/$2"), ("x-forwarded-prefix", prefix)],
+            ),
+            prefix => (prefix.into(), "Prefix", Vec::new()),
+        }
+    }
+
+    fn manifest(&self, number: usize, Shared { login, strip_prefix, suffix }: Shared<'_>) -> String {
+        let (path, path_type, of_route) = self.route(strip_prefix);
         let (host, target, port) = (&self.host, json!(self.target.external_name()), self.target.port);
         // The number keeps names unique that differ only in punctuation or after the length limit.
         let label = host.to_string().replace('*', "wildcard").replace(['.', '_'], "-");
@@ -211,7 +265,8 @@ impl Site {
         let line = |(key, value): (&str, &str)| format!("\n    portcullis.dev/{key}: {}", json!(value));
         let of_login =
             login.iter().flat_map(|login| &login.annotations).map(|(key, value)| (*key, value.as_str()));
-        let annotations: String = self.target.annotations().into_iter().chain(of_login).map(line).collect();
+        let annotations = self.target.annotations().into_iter().chain(of_route).chain(of_login);
+        let annotations: String = annotations.map(line).collect();
         format!(
             r#"apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -225,8 +280,8 @@ spec:
   - host: "{host}"
     http:
       paths:
-      - path: /
-        pathType: Prefix
+      - path: {path}
+        pathType: {path_type}
         backend: {{ service: {{ name: {name}, port: {{ number: {port} }} }} }}
 ---
 apiVersion: v1
@@ -265,22 +320,39 @@ mod tests {
 
     #[test]
     fn a_unix_socket_becomes_an_external_name() {
-        let manifest =
-            |target: &str| parse(&["a.test".into(), target.into()]).map(|it| manifests(&it, None, ""));
+        let manifest = |target: &str| {
+            parse(&["a.test".into(), target.into()]).map(|it| manifests(&it, Shared::default()))
+        };
         assert!(
             manifest("unix:/run/a\"b.sock").unwrap().ends_with("externalName: \"unix:/run/a\\\"b.sock\"\n")
         );
         assert!(manifest("unix:a.sock").unwrap_err().contains("must be absolute"));
     }
 
+    #[test]
+    fn a_host_can_have_a_plain_prefix() {
+        let prefix = |text| parse_place(text).map(|(_, prefix)| prefix);
+        for (text, expected) in
+            [("a.test/", ""), ("https://a.test/api/", "/api"), ("::1/v1.2/@b", "/v1.2/@b")]
+        {
+            assert_eq!(prefix(text).as_deref(), Ok(expected));
+        }
+        for text in ["a.test/api/*", "a.test//api", "a.test/a/..", "a.test/a?b", "a.test/$1", "a.test/a%2Fb"]
+        {
+            assert!(prefix(text).unwrap_err().contains("a plain prefix such as a.test/api"), "{text}");
+        }
+    }
+
     proptest! {
         #[test]
         fn accepted_arguments_give_valid_manifests(
-            host in r#"(\*\.)?[a-zA-Z0-9_.\-"]{0,70}"#,
+            host in r#"(\*\.)?[a-zA-Z0-9_.\-"]{0,70}(/[a-z.@~#"]{0,3}){0,2}"#,
+            strip_prefix: bool,
             target in r#"(https?://|unix:/)?[a-z0-9.@"\[\]]{0,6}:?[0-9]{0,5}"#,
         ) {
             if let Ok(sites) = parse(&[host, target]) {
-                let content = decode_manifest(manifests(&sites, None, "-4194304").as_bytes(), &ahash::RandomState::new());
+                let text = manifests(&sites, Shared { login: None, strip_prefix, suffix: "-4194304" });
+                let content = decode_manifest(text.as_bytes(), &ahash::RandomState::new());
                 prop_assert_eq!((content.objects.len(), content.diagnostics), (2, Vec::new()));
             }
         }

@@ -82,6 +82,7 @@ fn a_settings_file_is_not_an_error() {
     assert_eq!(names(&events), ["kept"], "objects are read from a file of any name");
     let reported: Vec<_> = diagnostics.iter().map(|it| (it.severity, it.reason)).collect();
     assert_eq!(reported, [(Severity::Error, "NotAnObject"), (Severity::Info, "SettingsFile")]);
+    assert!(diagnostics.iter().all(|it| it.message.contains("--settings")), "{diagnostics:?}");
 }
 
 #[test]
