@@ -1,6 +1,7 @@
 //! Types that several crates of Portcullis share, and that rarely change.
 
 pub mod backend_tls_fault;
+pub mod backoff;
 pub mod causes;
 pub mod clock;
 pub mod counter;

@@ -3,23 +3,25 @@
 
 use std::time::Duration;
 
+use portcullis_base::backoff::{Backoff, with_jitter};
+
 use super::ApiError;
 
-/// The shortest and the longest delay. Low, because the gateway must be up to date within 5 s after an outage.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// Low, because the gateway must be up to date within 5 s after an outage.
+const PAUSE: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// For missing permissions and resource types, which only an administrator can add.
 const REFUSED: Duration = Duration::from_secs(5);
-/// First delay after a 403: an API server that has just started denies all requests until it has loaded its roles.
-const FORBIDDEN: Duration = Duration::from_secs(1);
+/// After a 403: an API server that has just started denies all requests until it has loaded its roles.
+const FORBIDDEN: Backoff = Backoff::new(Duration::from_secs(1), REFUSED);
 /// Upper limit for `Retry-After`.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub struct Backoff {
+pub struct Retries {
     failures: u32,
 }
 
-impl Backoff {
+impl Retries {
     pub fn reset(&mut self) {
         self.failures = 0;
     }
@@ -31,18 +33,16 @@ impl Backoff {
             // The next step is a new list, which can follow immediately. Only a server that repeats the error needs a
             // delay.
             ApiError::Expired | ApiError::Rewound if self.failures == 0 => Duration::ZERO,
-            ApiError::Refused { code: 403, .. } => {
-                (FORBIDDEN * 2u32.saturating_pow(self.failures.min(10))).min(REFUSED)
-            }
+            ApiError::Refused { code: 403, .. } => FORBIDDEN.delay(self.failures),
             ApiError::Absent | ApiError::Refused { code: 400 | 401 | 404, .. } => REFUSED,
             ApiError::Refused { retry_after: Some(wait), .. } => {
                 self.failures = self.failures.saturating_add(1);
-                return (*wait).clamp(PAUSE.0, RETRY_AFTER).mul_f64(1.0 + fastrand::f64() / 2.0);
+                return (*wait).clamp(PAUSE.first, RETRY_AFTER).mul_f64(1.0 + fastrand::f64() / 2.0);
             }
-            _ => (PAUSE.0 * 2u32.saturating_pow(self.failures.min(10))).min(PAUSE.1),
+            _ => PAUSE.delay(self.failures),
         };
         self.failures = self.failures.saturating_add(1);
-        pause.mul_f64(0.5 + fastrand::f64() / 2.0)
+        with_jitter(pause, fastrand::f64())
     }
 }
 
@@ -56,25 +56,25 @@ mod tests {
 
     #[test]
     fn delays_grow_to_a_low_limit() {
-        let mut backoff = Backoff::default();
+        let mut backoff = Retries::default();
         let pauses: Vec<_> = (0..40).map(|_| backoff.next(&ApiError::Ended)).collect();
-        assert!(pauses[0] >= PAUSE.0 / 2 && pauses[0] <= PAUSE.0);
-        assert!(pauses[3] >= PAUSE.0 * 4 && pauses[3] <= PAUSE.0 * 8);
-        assert!(pauses.iter().skip(5).all(|pause| *pause >= PAUSE.1 / 2 && *pause <= PAUSE.1));
+        assert!(pauses[0] >= PAUSE.first / 2 && pauses[0] <= PAUSE.first);
+        assert!(pauses[3] >= PAUSE.first * 4 && pauses[3] <= PAUSE.first * 8);
+        assert!(pauses.iter().skip(5).all(|pause| *pause >= PAUSE.max / 2 && *pause <= PAUSE.max));
         backoff.reset();
-        assert!(backoff.next(&ApiError::Ended) <= PAUSE.0);
+        assert!(backoff.next(&ApiError::Ended) <= PAUSE.first);
     }
 
     #[test]
     fn only_the_first_expired_version_is_retried_without_delay() {
-        let mut backoff = Backoff::default();
+        let mut backoff = Retries::default();
         assert_eq!(backoff.next(&ApiError::Expired), Duration::ZERO);
         assert!(backoff.next(&ApiError::Expired) > Duration::ZERO);
     }
 
     #[test]
     fn retry_after_is_respected_within_limits() {
-        let next = |error| Backoff::default().next(&error);
+        let next = |error| Retries::default().next(&error);
         assert!(next(refused(429, Some(Duration::from_secs(32)))) >= Duration::from_secs(32));
         assert!(next(refused(429, Some(Duration::from_secs(3600)))) <= RETRY_AFTER * 2);
         assert!(next(refused(429, Some(Duration::ZERO))) > Duration::ZERO);
@@ -82,8 +82,8 @@ mod tests {
 
     #[test]
     fn after_a_403_the_first_retry_is_early() {
-        let mut backoff = Backoff::default();
-        assert!(backoff.next(&refused(403, None)) <= FORBIDDEN);
+        let mut backoff = Retries::default();
+        assert!(backoff.next(&refused(403, None)) <= FORBIDDEN.first);
         backoff.next(&refused(403, None));
         backoff.next(&refused(403, None));
         assert!(backoff.next(&refused(403, None)) >= REFUSED / 2);

@@ -33,7 +33,7 @@ use serde::Deserialize;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-pub use backoff::Backoff;
+pub use backoff::Retries;
 pub use collection::Collection;
 use credentials::RenewingClient;
 use lines::Lines;

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::lines::Lines;
 use super::list::{List, Page};
 use super::object::{ApiObject, version_of};
-use super::{ApiError, Backoff};
+use super::{ApiError, Retries};
 
 /// Lifetime of a watch and its random variation. Short, because only the normal end of a silent watch proves that there
 /// were no changes: a proxy may keep a connection alive while the API server behind it is gone.
@@ -52,7 +52,7 @@ pub enum WatchEvent<'a> {
 pub struct Watch {
     list: List,
     step: Step,
-    backoff: Backoff,
+    backoff: Retries,
     /// Time of the next list after an error.
     resume: Option<Instant>,
 }
@@ -80,7 +80,7 @@ struct OpenWatch {
 
 impl Watch {
     pub fn new(list: List) -> Self {
-        Self { list, step: Step::List, backoff: Backoff::default(), resume: None }
+        Self { list, step: Step::List, backoff: Retries::default(), resume: None }
     }
 
     /// Lists again immediately.
@@ -145,7 +145,7 @@ impl Watch {
 async fn read<'a>(
     list: &'a mut List,
     step: &'a mut Step,
-    backoff: &mut Backoff,
+    backoff: &mut Retries,
 ) -> Result<WatchEvent<'a>, ApiError> {
     match step {
         Step::Read(watch) => watch.next_change(list, backoff),
@@ -198,7 +198,7 @@ impl OpenWatch {
         Ok(Waited::Line)
     }
 
-    fn next_change(&mut self, list: &mut List, backoff: &mut Backoff) -> Result<WatchEvent<'_>, ApiError> {
+    fn next_change(&mut self, list: &mut List, backoff: &mut Retries) -> Result<WatchEvent<'_>, ApiError> {
         let line = self.lines.next_line().unwrap_or_default();
         let Some(Line { kind, object }) = Line::parse(line)? else { return Ok(WatchEvent::Idle) };
         backoff.reset();

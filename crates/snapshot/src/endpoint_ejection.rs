@@ -8,11 +8,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64};
 use std::time::Duration;
 
+use portcullis_base::backoff::Backoff;
 use serde::{Deserialize, Serialize};
 
 use super::moment::Moment;
 
-const FIRST_PAUSE: Duration = Duration::from_secs(10);
+const PAUSE: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(80));
 /// The pause doubles with each level, up to 80 s.
 const MAX_LEVEL: u8 = 4;
 /// An endpoint that is ejected within this time after its return continues with the next level.
@@ -156,7 +157,7 @@ impl Standing {
 }
 
 fn pause(level: u8) -> Duration {
-    FIRST_PAUSE * (1 << level.saturating_sub(1))
+    PAUSE.delay(level.saturating_sub(1).into())
 }
 
 impl Ejection {

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
+use portcullis_base::backoff::Backoff;
 use serde::{Deserialize, Serialize};
 
 use super::endpoint_ejection::{Ejection, SavedEjection};
@@ -130,8 +131,7 @@ impl State {
 }
 
 fn pause(failures: u8) -> Duration {
-    let doublings = u32::from(failures.saturating_sub(1)).min(16);
-    FIRST_PAUSE.saturating_mul(1 << doublings).min(MAX_PAUSE)
+    Backoff::new(FIRST_PAUSE, MAX_PAUSE).delay(failures.saturating_sub(1).into())
 }
 
 impl EndpointHealth {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use portcullis_base::backoff::Backoff;
 use portcullis_base::causes::with_causes;
 use portcullis_base::fair_queue::FairSlots;
 use portcullis_base::names::responder::ResponderUrl;
@@ -28,8 +29,7 @@ const MAX_BODY: usize = 64 * 1024;
 const MAX_CONCURRENT: usize = 8;
 const MAX_PER_NAMESPACE: usize = 2;
 const MAX_WAITING: usize = 1024;
-const FIRST_RETRY: Duration = Duration::from_secs(5);
-const LAST_RETRY: Duration = Duration::from_secs(3600);
+const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(3600));
 
 /// A namespace and a URL.
 type Key = (Arc<str>, Box<str>);
@@ -97,7 +97,7 @@ impl ChainCompletion {
 
 impl Shared {
     async fn run(self: Rc<Self>, (namespace, url): Key) {
-        let mut pause = FIRST_RETRY;
+        let mut failures = 0_u32;
         let found = loop {
             match self.attempt(&namespace, &url).await {
                 Ok(found) => break found,
@@ -106,8 +106,8 @@ impl Shared {
                     tracing::warn!(%namespace, %url, %error, "cannot download the issuer of a certificate");
                 }
             }
-            sleep(pause).await;
-            pause = LAST_RETRY.min(pause * 2);
+            sleep(RETRY.delay(failures)).await;
+            failures = failures.saturating_add(1);
         };
         // The control loop only ends with the process.
         let _ = self

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_base::backoff::Backoff;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use tokio::time::Instant;
 
-/// Minimum and maximum delay after a failed write.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+/// After a failed write.
+const PAUSE: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
 /// Delay after `count` attempts.
 pub(super) fn pause(count: u32) -> Duration {
-    let doubled = 2u32.saturating_pow(count.saturating_sub(1).min(16));
-    (PAUSE.0 * doubled).min(PAUSE.1)
+    PAUSE.delay(count.saturating_sub(1))
 }
 
 #[derive(Default)]

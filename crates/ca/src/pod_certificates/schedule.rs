@@ -4,14 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use portcullis_base::backoff::Backoff;
 use portcullis_base::fair_queue::one_pass;
 
 use super::request::Request;
 
 /// Requests of one namespace between two checks for newer ones.
 const SHARE: usize = 16;
-/// The first and the longest delay after a failure.
-const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// Consecutive failures, in three seconds, after which the error is reported.
 const LASTING: u32 = 6;
 
@@ -44,8 +44,7 @@ impl Schedule {
 
     pub fn failed(&mut self, request: &Request, error: &str, now: Instant) {
         if let Some(attempts) = self.started.get_mut(&request.uid) {
-            let delay = RETRY.0.saturating_mul(2_u32.saturating_pow(attempts.failures));
-            attempts.retry_at = Some(now + delay.min(RETRY.1));
+            attempts.retry_at = Some(now + RETRY.delay(attempts.failures));
             attempts.failures = attempts.failures.saturating_add(1);
             attempts.last_error = format!("PodCertificateRequest {}: {error}", request.name);
         }

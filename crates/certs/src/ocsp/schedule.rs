@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use portcullis_base::backoff::{Backoff, with_jitter};
+
 use super::Staple;
 
 /// Minimum delay between requests for one certificate.
@@ -37,9 +39,7 @@ pub fn refresh_delay(staple: &Staple, now: Duration, chance: f64) -> Duration {
 /// Delay after the `failures`-th consecutive failure: doubles from [`FIRST_RETRY`] to [`MAX_RETRY`], then is reduced
 /// by up to half. `chance` is a random number in `0.0..1.0`.
 pub fn retry_delay(failures: u32, chance: f64) -> Duration {
-    let doublings = failures.saturating_sub(1).min(20);
-    let ceiling = (FIRST_RETRY * 2_u32.pow(doublings)).min(MAX_RETRY);
-    ceiling.mul_f64(0.5 + chance.clamp(0.0, 1.0) / 2.0)
+    with_jitter(Backoff::new(FIRST_RETRY, MAX_RETRY).delay(failures.saturating_sub(1)), chance)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use portcullis_admin::monitor::configuration::Configuration;
 use portcullis_admin::view::View;
 use portcullis_base::clock::now;
 use portcullis_compile::Compiled;
-use portcullis_kube::{Api, ApiError, Backoff};
+use portcullis_kube::{Api, ApiError, Retries};
 use portcullis_settings::Settings;
 use portcullis_snapshot::shared::Shared;
 use portcullis_sources::kubernetes::read_config_map;
@@ -43,7 +43,7 @@ pub(super) async fn wait_for(
     let admin = StandbyAdmin::start(settings, link)?;
     let supervisor = link.messages()?;
     let read = async {
-        let mut backoff = Backoff::default();
+        let mut backoff = Retries::default();
         loop {
             admin.report(name, &error);
             sleep(backoff.next(&error)).await;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_base::backoff::Backoff;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
@@ -13,8 +14,7 @@ use tokio::sync::watch;
 
 use super::Control;
 
-/// The shortest and the longest delay after an error.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const PAUSE: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 #[derive(Clone, Default)]
 pub(super) enum Lookup {
@@ -34,14 +34,14 @@ async fn look_up(
     mut settings: watch::Receiver<Arc<Settings>>,
     result: watch::Sender<Lookup>,
 ) {
-    let mut pause = PAUSE.0;
+    let mut failures = 0_u32;
     while settings.wait_for(|settings| is_needed(settings)).await.is_ok() {
         match read_zone(&api, &pod).await {
             Ok(zone) => return drop(result.send_replace(Lookup::Found(zone))),
             Err(error) => drop(result.send_replace(Lookup::Failed(error.to_string()))),
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE.1);
+        tokio::time::sleep(PAUSE.delay(failures)).await;
+        failures = failures.saturating_add(1);
     }
 }
 

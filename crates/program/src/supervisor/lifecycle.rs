@@ -8,14 +8,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use portcullis_base::backoff::Backoff;
 use portcullis_telemetry::generations::GenerationState;
 
 /// After serving for this long, a crash does not count as repeated.
 const STABLE: Duration = Duration::from_secs(10);
-/// Delay after the second crash in a row. It doubles with each further crash…
-const BACKOFF: Duration = Duration::from_millis(100);
-/// …up to this limit.
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// From the second crash in a row on.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 /// All generations that have not exited.
 #[derive(Debug, Default)]
@@ -264,7 +263,7 @@ impl Lifecycle {
         self.crash = Some(ended.reason.clone());
         let delay = match self.crashes {
             0 => Duration::ZERO,
-            n => BACKOFF.saturating_mul(1 << (n - 1).min(16)).min(MAX_BACKOFF),
+            n => BACKOFF.delay(n - 1),
         };
         self.crashes = self.crashes.saturating_add(1);
         let mut actions = vec![Action::ReplaceIn(delay)];

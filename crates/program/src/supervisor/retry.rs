@@ -3,12 +3,10 @@
 
 use std::time::Duration;
 
+use portcullis_base::backoff::Backoff;
 use tokio::time::Instant;
 
-/// Delay after the first failure. It doubles with each further one…
-const FIRST: Duration = Duration::from_secs(10);
-/// …up to this limit.
-const MAX_DELAY: Duration = Duration::from_secs(300);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 
 #[derive(Debug, Default)]
 pub struct RestartRetry {
@@ -26,7 +24,7 @@ impl RestartRetry {
     /// A restart has failed.
     pub fn failed(&mut self, now: Instant) {
         if self.wanted {
-            let pause = FIRST.saturating_mul(1 << self.failures.min(16)).min(MAX_DELAY);
+            let pause = BACKOFF.delay(self.failures);
             self.failures = self.failures.saturating_add(1);
             self.at = Some(now + pause);
         }
@@ -59,7 +57,7 @@ mod tests {
             pauses.push(at.duration_since(now).as_secs());
             assert!(!retry.take_due(at - Duration::from_millis(1)));
             assert!(retry.take_due(at));
-            assert!(!retry.take_due(at + MAX_DELAY), "not before the next failure");
+            assert!(!retry.take_due(at + BACKOFF.max), "not before the next failure");
         }
         assert_eq!(pauses, [10, 20, 40, 80, 160, 300, 300, 300]);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::fair_queue::FairQueue;
-use portcullis_kube::{ApiError, Backoff};
+use portcullis_kube::{ApiError, Retries};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
@@ -37,7 +37,7 @@ pub(super) struct Poller {
     current: Option<NamedObject>,
     /// Time of the next request of the round, or of the next attempt after an error.
     due: Instant,
-    backoff: Backoff,
+    backoff: Retries,
     /// The last request failed, so others would fail too.
     is_unavailable: bool,
 }
@@ -71,7 +71,7 @@ impl Poller {
             in_flight: JoinSet::new(),
             current: None,
             due: Instant::now(),
-            backoff: Backoff::default(),
+            backoff: Retries::default(),
             is_unavailable: false,
         }
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use portcullis_base::backoff::Backoff;
 use portcullis_settings::Settings;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{Notify, mpsc, watch};
@@ -17,7 +18,7 @@ use super::reply::Reply;
 /// Calls for one batch.
 const ATTEMPTS: u32 = 5;
 /// The wait after the first call. It doubles with each further one.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
 /// A stopping process drops its spans instead of waiting longer for the next call.
 const LAST_WAIT: Duration = Duration::from_millis(1500);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -169,7 +170,7 @@ impl Exporter {
                 }
                 Reply::Retry { delay, error } => {
                     // The first failure is normal: collectors close connections when they restart.
-                    if (attempt > 0 || delay > RETRY_DELAY) && self.is_new(Trouble::Unavailable) {
+                    if (attempt > 0 || delay > RETRY.first) && self.is_new(Trouble::Unavailable) {
                         tracing::warn!(
                             collector,
                             error,
@@ -177,7 +178,7 @@ impl Exporter {
                         );
                     }
                     // The jitter keeps replicas from calling at the same time.
-                    let backoff = (RETRY_DELAY * (1 << attempt)).mul_f32(1.0 + fastrand::f32() / 4.0);
+                    let backoff = RETRY.delay(attempt).mul_f32(1.0 + fastrand::f32() / 4.0);
                     self.paused = Some((collector, Instant::now() + backoff.max(delay)));
                 }
             }

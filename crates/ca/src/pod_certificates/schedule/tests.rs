@@ -34,7 +34,7 @@ fn failed_requests_are_retried_after_new_ones_and_reported_when_they_last() {
         let error = (round >= LASTING).then_some("PodCertificateRequest shop/shop-0: forbidden");
         assert_eq!(schedule.lasting_error(), error);
         let retry_at = schedule.next_retry().unwrap();
-        assert!(retry_at - now <= RETRY.1);
+        assert!(retry_at - now <= RETRY.max);
         now = retry_at;
     }
     open.push(Arc::new(named("shop", "new")));
