@@ -14,8 +14,9 @@ use portcullis_base::text::SecretText;
 use portcullis_snapshot::passwords::PasswordHash;
 use zeroize::Zeroizing;
 
-/// When full, the cache is cleared.
 const MAX_ENTRIES: usize = 4096;
+/// When the cache is full. Each of these users then needs a slow check again.
+const EVICTED: usize = MAX_ENTRIES / 8;
 
 #[derive(Default)]
 pub struct PasswordCache {
@@ -93,10 +94,25 @@ impl PasswordCache {
     /// Copies the whole set, which is much faster than a password check.
     pub fn insert(&self, entry: PasswordDigest) {
         self.entries.rcu(|entries| {
-            let mut entries =
-                if entries.len() < MAX_ENTRIES { HashSet::clone(entries) } else { HashSet::new() };
-            entries.insert(entry);
-            entries
+            let evicted = if entries.len() < MAX_ENTRIES { 0 } else { EVICTED };
+            entries.iter().copied().skip(evicted).chain([entry]).collect::<HashSet<_>>()
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_cache_keeps_most_entries() {
+        let entry = |number: usize| -> PasswordDigest { number.to_le_bytes().repeat(4).try_into().unwrap() };
+        let entries = ArcSwap::from_pointee((1..MAX_ENTRIES).map(entry).collect());
+        let cache = PasswordCache { entries, ..PasswordCache::default() };
+        let held = || (0..=MAX_ENTRIES).filter(|number| cache.contains(&entry(*number))).count();
+        cache.insert(entry(0));
+        assert_eq!(held(), MAX_ENTRIES);
+        cache.insert(entry(MAX_ENTRIES));
+        assert!(held() == MAX_ENTRIES - EVICTED + 1 && cache.contains(&entry(MAX_ENTRIES)));
     }
 }

@@ -9,6 +9,7 @@ pub mod addresses;
 pub mod api_key;
 pub mod auth_filter;
 pub mod blocked;
+mod bounded_map;
 pub mod certificate;
 pub mod closed;
 pub mod digest;

@@ -1,12 +1,11 @@
 //! Cache for the responses of authentication services, one per worker. It stores nothing that nginx would not store,
 //! and nothing for longer than `auth-cache-duration`.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
-use ahash::AHashMap;
 use aws_lc_rs::digest::{Context, SHA256};
 use http::header::{CACHE_CONTROL, EXPIRES, SET_COOKIE, VARY};
 use http::{HeaderName, StatusCode, Uri};
@@ -15,6 +14,8 @@ use portcullis_net::deadlines::Tick;
 use portcullis_settings::snippets::request_text::RequestValues;
 use portcullis_snapshot::external_auth::AuthCache;
 use portcullis_snapshot::hosts::Route;
+
+use super::bounded_map::BoundedMap;
 
 const MAX_ENTRIES: usize = 4096;
 /// For the header fields of all entries, in bytes.
@@ -70,9 +71,7 @@ fn digest_of<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Option<Digest> {
 
 #[derive(Default)]
 pub struct LoginCache {
-    entries: RefCell<AHashMap<Digest, Entry>>,
-    /// The sum of the sizes of the entries.
-    size: Cell<usize>,
+    entries: RefCell<BoundedMap<Digest, Entry, MAX_SIZE>>,
 }
 
 struct Entry {
@@ -81,7 +80,6 @@ struct Entry {
     variant: Option<Digest>,
     since: Tick,
     lifetime: Duration,
-    size: usize,
     _route: Weak<Route>,
 }
 
@@ -108,26 +106,12 @@ impl LoginCache {
         }
         // A clone would keep the text of removed lines, which the size does not count.
         let headers: Fields = response.headers.iter().collect();
-        let size = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+        let size: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         let variant = variant(&headers, request);
         let response = Rc::new(LoginResponse { status: response.status, headers });
-        self.make_room(size, now);
-        let entry = Entry { response, variant, since: now, lifetime, size, _route: key.route };
-        let replaced = self.entries.borrow_mut().insert(key.digest, entry);
-        self.size.set(self.size.get() + size - replaced.map_or(0, |entry| entry.size));
-    }
-
-    /// Removes expired entries and every second of the others, which is cheaper than finding the oldest ones.
-    fn make_room(&self, size: usize, now: Tick) {
-        let mut entries = self.entries.borrow_mut();
-        while !entries.is_empty() && (entries.len() >= MAX_ENTRIES || self.size.get() + size > MAX_SIZE) {
-            let mut keeps = true;
-            entries.retain(|_, entry| {
-                keeps = !keeps;
-                keeps && entry.is_fresh(now)
-            });
-            self.size.set(entries.values().map(|entry| entry.size).sum());
-        }
+        let entry = Entry { response, variant, since: now, lifetime, _route: key.route };
+        let size = size.max(MAX_SIZE / MAX_ENTRIES);
+        self.entries.borrow_mut().insert(key.digest, entry, size, |it| !it.is_fresh(now));
     }
 }
 
@@ -244,11 +228,10 @@ mod tests {
         (0..MAX_ENTRIES).for_each(|number| put(&cache, number, &token, ""));
         assert!((0..MAX_ENTRIES).all(|number| has(&cache, number, "")));
         put(&cache, MAX_ENTRIES, "", "");
-        assert!(has(&cache, MAX_ENTRIES, "") && cache.entries.borrow().len() < MAX_ENTRIES);
+        assert!(has(&cache, MAX_ENTRIES, "") && !(0..MAX_ENTRIES).all(|number| has(&cache, number, "")));
 
         let huge = format!("X-A: {}", "a".repeat(60_000));
         (0..1000).for_each(|number| put(&cache, number, &huge, ""));
-        let sizes: usize = cache.entries.borrow().values().map(|entry| entry.size).sum();
-        assert!(sizes <= MAX_SIZE && sizes == cache.size.get(), "{sizes}");
+        assert!((0..1000).filter(|number| has(&cache, *number, "")).count() <= MAX_SIZE / 60_000);
     }
 }

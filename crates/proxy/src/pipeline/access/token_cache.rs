@@ -1,19 +1,19 @@
 //! Results for the tokens that a worker has verified. A signature check costs more than all the rest of a request.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
-use ahash::{AHashMap, RandomState};
+use ahash::RandomState;
 use http::{HeaderName, HeaderValue};
 use portcullis_snapshot::tokens::{MeshTokens, TokenAuth};
 use portcullis_tokens::claims::Claims;
 
+use super::bounded_map::BoundedMap;
 use crate::exchange::providers::{Documents, Verified};
 
 /// In seconds. Verifying a token again is also what keeps the keys of its issuer fresh.
 const LIFETIME: i64 = 60;
-/// When full, the cache is cleared.
 const MAX_BYTES: usize = 8 << 20;
 /// What an entry costs besides its token and its result.
 const ENTRY_BYTES: usize = 256;
@@ -44,9 +44,8 @@ pub struct MeshToken {
 /// A result holds for one version of the rules `R`.
 pub struct TokenCache<R, T> {
     /// By a hash with a secret key, so that a client cannot choose the token that its own is compared with.
-    entries: RefCell<AHashMap<u64, Entry<R, T>>>,
+    entries: RefCell<BoundedMap<u64, Entry<R, T>, MAX_BYTES>>,
     hasher: RandomState,
-    bytes: Cell<usize>,
 }
 
 struct Entry<R, T> {
@@ -57,12 +56,11 @@ struct Entry<R, T> {
     /// In Unix seconds.
     valid: std::ops::Range<i64>,
     result: T,
-    size: usize,
 }
 
 impl<R, T> Default for TokenCache<R, T> {
     fn default() -> Self {
-        Self { entries: RefCell::default(), hasher: RandomState::new(), bytes: Cell::default() }
+        Self { entries: RefCell::default(), hasher: RandomState::new() }
     }
 }
 
@@ -87,21 +85,15 @@ impl<R, T: Clone> TokenCache<R, T> {
         (result, size): (T, usize),
         now: i64,
     ) {
-        let (mut entries, size) = (self.entries.borrow_mut(), ENTRY_BYTES + token.len() + size);
-        if self.bytes.get() + size > MAX_BYTES {
-            entries.clear();
-            self.bytes.set(0);
-        }
         let entry = Entry {
             rules: Arc::downgrade(rules),
             token: token.into(),
             documents: verified.documents.clone(),
             valid: now..verified.claims.expires().unwrap_or(i64::MAX).min(now + LIFETIME),
             result,
-            size,
         };
-        let replaced = entries.insert(self.key(rules, token), entry).map_or(0, |entry| entry.size);
-        self.bytes.set(self.bytes.get() + size - replaced);
+        let size = ENTRY_BYTES + token.len() + size;
+        self.entries.borrow_mut().insert(self.key(rules, token), entry, size, |it| !it.valid.contains(&now));
     }
 
     fn key(&self, rules: &Arc<R>, token: &[u8]) -> u64 {
@@ -150,9 +142,10 @@ mod tests {
         let (cache, rules, verified) = (TokenCache::default(), Arc::new(1), until(110));
         let token = |number: usize| format!("{number:01200}").into_bytes();
         let put = |number| cache.put(&rules, &token(number), &verified, ((), 100), 100);
+        let held = || (0..8000).filter(|number| cache.get(&rules, &token(*number), 100).is_some()).count();
         (0..5000).chain(0..5000).for_each(put);
-        assert_eq!(cache.entries.borrow().len(), 5000);
+        assert_eq!(held(), 5000);
         (5000..8000).for_each(put);
-        assert!(cache.get(&rules, &token(0), 100).is_none() && cache.bytes.get() <= MAX_BYTES);
+        assert!((4000..=MAX_BYTES / (ENTRY_BYTES + 1300)).contains(&held()), "{}", held());
     }
 }

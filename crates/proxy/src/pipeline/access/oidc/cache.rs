@@ -3,24 +3,23 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use ahash::AHashMap;
 use http::{HeaderName, HeaderValue};
 use portcullis_snapshot::oidc::OidcClient;
 use portcullis_snapshot::oidc::seal::Seal;
 
 use super::session::{self, Session};
 use crate::exchange::headers::client_fields::ClientFields;
+use crate::pipeline::access::bounded_map::BoundedMap;
 
-/// Room for about 4,000 usual sessions. A full cache is emptied, which costs each of them one decryption.
+/// Room for about 4,000 usual sessions.
 const CAPACITY: usize = 16 << 20;
 /// Estimate for the allocations of an entry, beyond its texts.
 const OVERHEAD: usize = 2800;
 
 #[derive(Default)]
 pub struct SessionCache {
-    /// By the sealed session. The hash is keyed, so the time of a lookup reveals nothing about other entries.
-    entries: RefCell<AHashMap<Box<[u8]>, Rc<OpenSession>>>,
-    size: Cell<usize>,
+    /// By the sealed session.
+    entries: RefCell<BoundedMap<Box<[u8]>, Rc<OpenSession>, CAPACITY>>,
 }
 
 pub struct OpenSession {
@@ -74,14 +73,9 @@ impl SessionCache {
         let session = Session::open(sealed, client, host)?;
         let values = session.claims.values().map(|values| 1 + values.len()).sum::<usize>();
         let size = OVERHEAD + 4 * sealed.len() + 64 * values;
-        if self.size.get() + size > CAPACITY {
-            entries.clear();
-            self.size.set(0);
-        }
-        self.size.set(self.size.get() + size);
         let (fields, seal) = (Cell::default(), client.sessions.clone());
         let opened = Rc::new(OpenSession { session, fields, seal, host: host.into() });
-        entries.insert(sealed.into(), opened.clone());
+        entries.insert(sealed.into(), opened.clone(), size, |_| false);
         Some(opened)
     }
 }
@@ -110,11 +104,11 @@ mod tests {
     #[test]
     fn the_size_is_bounded() {
         let (cache, client) = (SessionCache::default(), login("shop", "sub").client);
-        let open = || cache.open(&cookie(&client, 100), &client, HOST).unwrap();
-        open();
-        assert!(CAPACITY / cache.size.get() >= 4000);
-        cache.size.set(CAPACITY);
-        open();
-        assert_eq!(cache.entries.borrow().len(), 1);
+        let open = |_| Rc::downgrade(&cache.open(&cookie(&client, 100), &client, HOST).unwrap());
+        let first: Vec<_> = (0..4000).map(open).collect();
+        let are_kept = || first.iter().all(|session| session.strong_count() > 0);
+        assert!(are_kept());
+        (0..2000).map(open).for_each(drop);
+        assert!(!are_kept());
     }
 }
