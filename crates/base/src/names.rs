@@ -4,9 +4,9 @@
 //! host of a request.
 
 pub mod domains;
+pub mod http_url;
 pub mod kind;
 pub mod object;
-pub mod responder;
 mod shared;
 pub mod socket;
 

@@ -21,7 +21,7 @@ use http::{Method, Request, request};
 use ipnet::IpNet;
 use tokio::net::TcpStream;
 
-use crate::names::responder::{ResponderHost, ResponderUrl};
+use crate::names::http_url::{HttpUrl, ResponderHost};
 pub use address::is_permitted;
 use proxy::Proxy;
 pub use proxy::ProxyError;
@@ -33,7 +33,7 @@ pub struct Rules<'a> {
     /// For the URL of a tenant: its address must be public or in one of these networks.
     pub public_or: Option<&'a [IpNet]>,
     /// Replaces the proxies of the environment. It resolves host names, so it must check their addresses itself.
-    pub proxy: Option<&'a ResponderUrl>,
+    pub proxy: Option<&'a HttpUrl>,
 }
 
 impl Rules<'_> {
@@ -70,7 +70,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    fn new(stream: TcpStream, url: &ResponderUrl, forwarder: Option<&Proxy>) -> Result<Self, ConnectError> {
+    fn new(stream: TcpStream, url: &HttpUrl, forwarder: Option<&Proxy>) -> Result<Self, ConnectError> {
         let peer = stream.peer_addr().map_err(|error| ConnectError::Connect(error.kind()))?.ip();
         Ok(Self { stream, peer, authority: url.authority(), forwarder: forwarder.cloned() })
     }
@@ -86,17 +86,17 @@ impl Connection {
 }
 
 /// Connects to the origin of `url` with the resolver and the proxy variables of the system.
-pub async fn connect(url: &ResponderUrl, rules: Rules<'_>) -> Result<Connection, ConnectError> {
+pub async fn connect(url: &HttpUrl, rules: Rules<'_>) -> Result<Connection, ConnectError> {
     Connector::system().connect(url, rules).await
 }
 
 /// Like [`connect`], for the URL of a tenant whose `addresses` the caller has resolved and checked.
-pub async fn connect_to(url: &ResponderUrl, addresses: Vec<SocketAddr>) -> Result<Connection, ConnectError> {
+pub async fn connect_to(url: &HttpUrl, addresses: Vec<SocketAddr>) -> Result<Connection, ConnectError> {
     Connector::system().connect_to(url, addresses).await
 }
 
 /// Whether the proxy variables of the system let connections to `url` leave directly.
-pub fn is_direct(url: &ResponderUrl) -> bool {
+pub fn is_direct(url: &HttpUrl) -> bool {
     matches!(Connector::system().variables.proxy_for(url), Ok(None))
 }
 
@@ -131,7 +131,7 @@ impl Connector {
         Self { resolve, variables: Arc::default() }
     }
 
-    pub async fn connect(&self, url: &ResponderUrl, rules: Rules<'_>) -> Result<Connection, ConnectError> {
+    pub async fn connect(&self, url: &HttpUrl, rules: Rules<'_>) -> Result<Connection, ConnectError> {
         if matches!(url.host, ResponderHost::Address(address) if !rules.permit(address)) {
             return Err(ConnectError::AddressRefused);
         }
@@ -146,7 +146,7 @@ impl Connector {
 
     async fn connect_to(
         &self,
-        url: &ResponderUrl,
+        url: &HttpUrl,
         addresses: Vec<SocketAddr>,
     ) -> Result<Connection, ConnectError> {
         let stream = match self.variables.proxy_for(url)? {
@@ -157,7 +157,7 @@ impl Connector {
     }
 
     /// The proxy resolves the name. Plain HTTP needs no tunnel, and many proxies allow none to port 80.
-    async fn by_name(&self, proxy: &Proxy, url: &ResponderUrl) -> Result<Connection, ConnectError> {
+    async fn by_name(&self, proxy: &Proxy, url: &HttpUrl) -> Result<Connection, ConnectError> {
         let mut stream = self.reach(proxy).await?;
         if url.https {
             proxy.tunnel(&mut stream, &url.host_and_port()).await?;
@@ -192,7 +192,7 @@ impl Connector {
     }
 
     /// The permitted addresses of the host. Empty if its name cannot be resolved.
-    async fn addresses(&self, url: &ResponderUrl, rules: Rules<'_>) -> Result<Vec<SocketAddr>, ConnectError> {
+    async fn addresses(&self, url: &HttpUrl, rules: Rules<'_>) -> Result<Vec<SocketAddr>, ConnectError> {
         let mut addresses = match &url.host {
             ResponderHost::Address(address) => vec![SocketAddr::new(*address, url.port)],
             ResponderHost::Name(name) => (self.resolve)(name.clone(), url.port).await.unwrap_or_default(),

@@ -3,7 +3,7 @@
 //! A backend without endpoints is kept as an empty cluster with the reason, so that requests get 503 with an
 //! explanation. Each Ingress that uses it gets a diagnostic.
 
-mod doubts;
+mod backend_warnings;
 pub mod not_ready;
 mod shared;
 mod zones;
@@ -85,7 +85,7 @@ pub(super) fn compile_cluster(
     let shared = settings.is_nginx().then(|| shared::of(store, classes, settings, key)).flatten();
     match build(store, settings, key, PortProtocol::Tcp, ForRequests { check, shared }, previous) {
         (cluster, None) => {
-            if let Some((problem, affects)) = doubts::about(&cluster, settings) {
+            if let Some((problem, affects)) = backend_warnings::about(&cluster, settings) {
                 let affected = users.filter(|set| affects(set)).take(MAX_DIAGNOSTICS);
                 diagnostics.extend(affected.filter_map(|set| problem_of(set, key, settings, &problem)));
             }
@@ -251,7 +251,7 @@ fn find_endpoints(
             "Service {} does not exist in namespace {}.{}",
             name(),
             quoted(&key.service.namespace),
-            if settings.source.capabilities().shared { "" } else { doubts::DEFINE_SERVICE }
+            if settings.source.capabilities().shared { "" } else { backend_warnings::DEFINE_SERVICE }
         );
         return Err(BackendProblem::error("ServiceNotFound", "the Service does not exist", message));
     };
@@ -437,7 +437,7 @@ fn no_endpoints(store: &Store, service: &ObjectName, port: &Port, in_cluster: bo
     let name = quoted(&service.name);
     let mut slices = store.endpoint_slices_of(service).peekable();
     if slices.peek().is_none() {
-        let advice = if in_cluster { "" } else { doubts::DEFINE_ENDPOINTS };
+        let advice = if in_cluster { "" } else { backend_warnings::DEFINE_ENDPOINTS };
         return format!("Service {name} has no EndpointSlice.{advice}");
     }
     if slices.all(|slice| slice_ports(slice, port).is_empty()) {

@@ -14,8 +14,8 @@ use portcullis_store::routes::RouteSet;
 use super::certificates::gate::inherited;
 use super::certificates::{self, Gate};
 use super::classes::Classes;
+use super::host_ingresses::HostIngresses;
 use super::report::Subject;
-use super::residents::Residents;
 use super::staples::StapleChanges;
 use super::{Compiled, cipher_suites, same};
 
@@ -27,13 +27,13 @@ pub(super) struct Providers<'a> {
 }
 
 impl<'a> Providers<'a> {
-    pub fn of(residents: &Residents<'a, '_>) -> Self {
+    pub fn of(ingresses: &HostIngresses<'a, '_>) -> Self {
         let has_tls = |set: &&Arc<RouteSet>| !set.tls.is_empty();
-        let mut own: Vec<_> = residents.own().filter(has_tls).collect();
+        let mut own: Vec<_> = ingresses.own().filter(has_tls).collect();
         if own.is_empty() {
-            own.extend(residents.redirecting.iter().copied().filter(has_tls));
+            own.extend(ingresses.redirecting.iter().copied().filter(has_tls));
         }
-        Self { own, guests: residents.guests().filter(has_tls).collect() }
+        Self { own, guests: ingresses.guests().filter(has_tls).collect() }
     }
 
     /// Those of the owner first.
@@ -58,8 +58,8 @@ impl Compiled {
         let mut outcome_of = |sets: &[&Arc<RouteSet>]| {
             certificates::compile_host_certificates(gate, pattern, (sets, entries), previous.as_ref(), served)
         };
-        let residents = Residents::of(store, classes, gate.settings, pattern);
-        let providers = Providers::of(&residents);
+        let ingresses = HostIngresses::of(store, classes, gate.settings, pattern);
+        let providers = Providers::of(&ingresses);
         let mut outcome = outcome_of(&providers.own);
         let is_lost = |own: &Arc<HostCertificates>| own.first().hold == Some(Hold::NameLost);
         let is_open = outcome.certificates.as_ref().is_none_or(is_lost) && !providers.guests.is_empty();
@@ -79,7 +79,7 @@ impl Compiled {
             outcome = outcome_of(&providers.all());
         } else {
             let used = outcome.certificates.as_deref().unwrap_or_else(|| inherited(served, pattern));
-            let unused = providers.guests.iter().flat_map(|set| report_unused(store, &residents, set, used));
+            let unused = providers.guests.iter().flat_map(|set| report_unused(store, &ingresses, set, used));
             outcome.diagnostics.extend(unused);
         }
 
@@ -166,15 +166,15 @@ impl Compiled {
 /// Reports a guest that has another certificate for the host than the `used` ones.
 fn report_unused(
     store: &Store,
-    residents: &Residents<'_, '_>,
+    ingresses: &HostIngresses<'_, '_>,
     guest: &RouteSet,
     used: &HostCertificates,
 ) -> Vec<Diagnostic> {
-    let secrets = guest.tls.naming(residents.host).filter_map(|entry| store.secret(entry.secret.name()?));
+    let secrets = guest.tls.naming(ingresses.host).filter_map(|entry| store.secret(entry.secret.name()?));
     let mut pairs = secrets.filter_map(|secret| secret.key_pair());
     if pairs.all(|pair| used.iter().any(|binding| binding.certificate.pair.digest == pair.digest)) {
         return Vec::new();
     }
     let consequence = "does not provide the certificate: remove secretName";
-    residents.report(guest, "spec.tls".into(), Severity::Warning, consequence)
+    ingresses.report(guest, "spec.tls".into(), Severity::Warning, consequence)
 }

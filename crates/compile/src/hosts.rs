@@ -36,10 +36,10 @@ use portcullis_tls::policy::TlsPolicy;
 use super::classes::Classes;
 use super::client_auth::ClientAuths;
 use super::derived::Identity;
+use super::host_ingresses::HostIngresses;
 use super::host_wide::HostWide;
 use super::ownership::CONTESTED;
 use super::reserved_fields;
-use super::residents::Residents;
 use claims::{Claimed, PathClaim, PathClaims, guests};
 use paths::Patterns;
 use policies::{PolicyDefaults, RoutePolicies};
@@ -97,24 +97,24 @@ impl<'a> Hosts<'a> {
         clusters: &ClusterMap,
         previous: Option<&Arc<Host>>,
     ) -> CompiledHost {
-        let residents = Residents::of(self.store, self.classes, self.settings, pattern);
-        let largest = residents.sets.iter().max_by_key(|set| residents.rules_of(set).len());
+        let ingresses = HostIngresses::of(self.store, self.classes, self.settings, pattern);
+        let largest = ingresses.sets.iter().max_by_key(|set| ingresses.rules_of(set).len());
         let blame =
-            if residents.sets.len() + residents.canaries.len() == 1 { Blame::Full } else { Blame::Partial };
+            if ingresses.sets.len() + ingresses.canaries.len() == 1 { Blame::Full } else { Blame::Partial };
         let _mark = largest.map(|set| mark(set.owner.kind, set.name(), blame));
-        let mut compiled = match self.refused_host(&residents, clusters, previous) {
-            None => self.merge(&residents, clusters, previous),
+        let mut compiled = match self.refused_host(&ingresses, clusters, previous) {
+            None => self.merge(&ingresses, clusters, previous),
             host => CompiledHost { host, reserved: Vec::new(), found: Vec::new(), recheck_at: None },
         };
-        if residents.origin.is_some() {
+        if ingresses.origin.is_some() {
             // Diagnostics about the routes of an alias belong to the host itself.
             let with_rules =
-                residents.sets.iter().chain(&residents.canaries).filter(|it| it.has_host(pattern));
+                ingresses.sets.iter().chain(&ingresses.canaries).filter(|it| it.has_host(pattern));
             let with_rules: Vec<_> = with_rules.map(|set| Some(set.object())).collect();
             let is_new = |it: &Diagnostic| it.reason == CONTESTED && !with_rules.is_empty();
             compiled.found.retain(|it| with_rules.contains(&it.object) || is_new(it));
         }
-        compiled.found.extend(residents.diagnose(self.store, self.classes, self.settings));
+        compiled.found.extend(ingresses.diagnose(self.store, self.classes, self.settings));
         compiled
     }
 
@@ -142,36 +142,36 @@ impl<'a> Hosts<'a> {
 
     fn merge(
         &mut self,
-        residents: &Residents<'a, '_>,
+        ingresses: &HostIngresses<'a, '_>,
         clusters: &ClusterMap,
         previous: Option<&Arc<Host>>,
     ) -> CompiledHost {
-        let (pattern, mut found) = (residents.host, Vec::new());
+        let (pattern, mut found) = (ingresses.host, Vec::new());
         previous.into_iter().for_each(|host| self.patterns.keep(host));
-        let syntax = Syntax::of(residents, &mut found);
-        let mut claims = self.claims(residents, &syntax, &mut found);
-        let redirecting = self.redirect_www(residents, &mut claims, &mut found);
+        let syntax = Syntax::of(ingresses, &mut found);
+        let mut claims = self.claims(ingresses, &syntax, &mut found);
+        let redirecting = self.redirect_www(ingresses, &mut claims, &mut found);
         self.redirect_as_nginx(&mut claims);
-        self.redirect_root(residents, &mut claims, &mut found);
-        let canaries = self.canaries(residents, &syntax, &claims, &mut found);
+        self.redirect_root(ingresses, &mut claims, &mut found);
+        let canaries = self.canaries(ingresses, &syntax, &claims, &mut found);
 
         // A host without paths still exists: its requests get 404, not the routes of a wildcard.
-        let is_declared = *pattern != HostPattern::Any && !residents.sets.is_empty();
-        let Some(ownership) = residents.ownership().filter(|_| is_declared || !claims.is_empty()) else {
+        let is_declared = *pattern != HostPattern::Any && !ingresses.sets.is_empty();
+        let Some(ownership) = ingresses.ownership().filter(|_| is_declared || !claims.is_empty()) else {
             return CompiledHost { host: None, reserved: Vec::new(), found, recheck_at: None };
         };
         let context =
             ClientAuths { store: self.store, settings: self.settings, tls: &self.tls, now: self.now };
         let auth = previous.and_then(|previous| previous.client_auth.as_ref());
         let mut options =
-            HostWide::compile(context, &self.policies.derived, ownership, &residents.sets, auth, &mut found);
-        self.close_passthrough_of_guests(residents, &mut options, &mut found);
-        let has_tls = self.has_tls(residents, redirecting, &mut found);
-        let reservations = self.reservations(residents, &claims, &mut found);
-        let tls_backends = passthrough::tls_backends(residents, self.settings);
+            HostWide::compile(context, &self.policies.derived, ownership, &ingresses.sets, auth, &mut found);
+        self.close_passthrough_of_guests(ingresses, &mut options, &mut found);
+        let has_tls = self.has_tls(ingresses, redirecting, &mut found);
+        let reservations = self.reservations(ingresses, &claims, &mut found);
+        let tls_backends = passthrough::tls_backends(ingresses, self.settings);
         let shared = SharedByRoutes { host: pattern, options: &options, tls_backends, clusters };
         let unmatched =
-            self.covering_set(residents, &claims).map(|set| self.unmatched(set, &shared, previous));
+            self.covering_set(ingresses, &claims).map(|set| self.unmatched(set, &shared, previous));
         let routes = self.routes(claims, &canaries, &shared, previous);
         let location_route =
             options.location_route(pattern, &routes, self.store, |it| self.policies.with_refusal(it));
@@ -191,10 +191,10 @@ impl<'a> Hosts<'a> {
             owner,
             tenure: None,
         };
-        host.passthrough = self.passthrough(&host, residents, &mut found);
+        host.passthrough = self.passthrough(&host, ingresses, &mut found);
         CompiledHost {
             host: Some(routes::reuse_host(host, previous, &self.policies.derived)),
-            reserved: reserved_fields::of(residents.sets.iter().map(|set| (&set.owner, &*set.effects))),
+            reserved: reserved_fields::of(ingresses.sets.iter().map(|set| (&set.owner, &*set.effects))),
             found,
             recheck_at,
         }
@@ -203,30 +203,30 @@ impl<'a> Hosts<'a> {
     /// Whether the owner has `spec.tls`, which redirects the host to HTTPS.
     fn has_tls(
         &self,
-        residents: &Residents<'a, '_>,
+        ingresses: &HostIngresses<'a, '_>,
         redirecting: Option<&'a Arc<RouteSet>>,
         found: &mut Vec<Diagnostic>,
     ) -> bool {
         // Rules without a host have no certificate of their own, so there is no HTTPS to redirect to.
-        if *residents.host == HostPattern::Any {
+        if *ingresses.host == HostPattern::Any {
             return false;
         }
-        let mut own = residents.own().chain(redirecting.filter(|_| residents.own().next().is_none()));
+        let mut own = ingresses.own().chain(redirecting.filter(|_| ingresses.own().next().is_none()));
         let has_tls = own.any(|set| !set.tls.is_empty());
-        for guest in residents.guests().filter(|set| !has_tls && !set.tls.is_empty()) {
+        for guest in ingresses.guests().filter(|set| !has_tls && !set.tls.is_empty()) {
             let consequence = "redirects only the paths of its own namespace to HTTPS. For the whole host, add \
                                spec.tls to an Ingress of the owner";
-            found.extend(residents.report(guest, "spec.tls".into(), Severity::Warning, consequence));
+            found.extend(ingresses.report(guest, "spec.tls".into(), Severity::Warning, consequence));
         }
-        if self.settings.local_ca && !has_tls && is_for_development(&residents.host.to_string()) {
+        if self.settings.local_ca && !has_tls && is_for_development(&ingresses.host.to_string()) {
             let message = format!(
                 "The local CA issues no certificate for {0}. To get one, add tls: [{{ hosts: [\"{0}\"] }}] to spec.",
-                residents.host
+                ingresses.host
             );
             let report = |set: &Arc<RouteSet>| {
                 Diagnostic::new(Severity::Warning, set.object(), "spec.tls", "TlsNotRequested", message)
             };
-            found.extend(residents.own().next().map(report));
+            found.extend(ingresses.own().next().map(report));
         }
         has_tls
     }
@@ -235,22 +235,22 @@ impl<'a> Hosts<'a> {
     /// owner applies in any case.
     fn redirect_root(
         &self,
-        residents: &Residents<'a, '_>,
+        ingresses: &HostIngresses<'a, '_>,
         claims: &mut PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) {
-        let mut stating = residents.sets.iter().copied().filter(|set| set.host_effects.app_root.is_some());
+        let mut stating = ingresses.sets.iter().copied().filter(|set| set.host_effects.app_root.is_some());
         if stating.clone().next().is_none() {
             return;
         }
-        let served = self.serving(residents, claims);
+        let served = self.serving(ingresses, claims);
         let Some(root) = work::bounded(|| served.find("/").map(|claim| claim.set)) else { return };
         let may_redirect = |set: &&Arc<RouteSet>| {
-            !residents.is_guest(set) || root.is_none_or(|root| root.owner.is_beside(&set.owner))
+            !ingresses.is_guest(set) || root.is_none_or(|root| root.owner.is_beside(&set.owner))
         };
         for guest in stating.clone().filter(|set| self.is_nginx() && !may_redirect(set)) {
             let field = annotations::field_in(guest, "app-root", self.settings);
-            found.extend(residents.report(guest, field, Severity::Warning, "has no effect there: remove it"));
+            found.extend(ingresses.report(guest, field, Severity::Warning, "has no effect there: remove it"));
         }
         let set = if self.is_nginx() { stating.find(may_redirect) } else { root };
         if let Some((set, redirect)) = set.and_then(|set| Some((set, set.host_effects.app_root.clone()?))) {
@@ -265,12 +265,12 @@ impl<'a> Hosts<'a> {
     /// (`from-to-www-redirect`). Returns that set.
     fn redirect_www(
         &self,
-        residents: &Residents<'a, '_>,
+        ingresses: &HostIngresses<'a, '_>,
         claims: &mut PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) -> Option<&'a Arc<RouteSet>> {
-        let (HostPattern::Exact(name), None) = (residents.host, residents.origin) else { return None };
-        let set = *residents.redirecting.first()?;
+        let (HostPattern::Exact(name), None) = (ingresses.host, ingresses.origin) else { return None };
+        let set = *ingresses.redirecting.first()?;
         let location = Location::of_host(name.with_or_without_www()?.as_str());
         let redirect = Redirect {
             status: Redirect::status(self.settings.http_redirect_code),
@@ -278,7 +278,7 @@ impl<'a> Hosts<'a> {
             is_guard: false,
         };
         let claim = PathClaim { set, claimed: Claimed::Redirect(redirect.into()) };
-        guests::claim_rest(residents, claims, claim, found);
+        guests::claim_rest(ingresses, claims, claim, found);
         Some(set)
     }
 }

@@ -10,7 +10,7 @@ use portcullis_store::routes::{TlsBinding, TlsSecret};
 use super::Compiled;
 use super::classes::Classes;
 use super::host_certificates::Providers;
-use super::residents::Residents;
+use super::host_ingresses::HostIngresses;
 
 /// An object that names a host, but no certificate for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,12 +48,12 @@ impl Compiled {
             return Vec::new();
         }
         let requests = |entry: &TlsBinding| entry.secret == TlsSecret::Default;
-        let residents = Residents::of(store, &Classes::new(store, settings), settings, host);
-        if self.has_certificate(store, host, residents.oldest.map(|set| &*set.name().namespace), now) {
+        let ingresses = HostIngresses::of(store, &Classes::new(store, settings), settings, host);
+        if self.has_certificate(store, host, ingresses.oldest.map(|set| &*set.name().namespace), now) {
             return Vec::new();
         }
         let sets =
-            Providers::of(&residents).all().into_iter().filter(|set| set.tls.naming(host).any(requests));
+            Providers::of(&ingresses).all().into_iter().filter(|set| set.tls.naming(host).any(requests));
         sets.map(|set| Requester { object: set.object(), field: "spec.tls".into() }).collect()
     }
 

@@ -1,7 +1,7 @@
 //! Ownership of hosts (ADR 40). A host belongs to the namespace of the oldest object that serves it. Objects of other
 //! namespaces are guests: they can add paths, but do not change what the paths of the owner do.
 //!
-//! - [`super::residents`]: the owner and the guests of a host among Ingresses.
+//! - [`super::ingresses`]: the owner and the guests of a host among Ingresses.
 //! - [`super::host_wide`]: options for a whole host, which are limited to a guest's own paths.
 //! - [`reservations`]: paths that the regular expressions of guests do not match.
 

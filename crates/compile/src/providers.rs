@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use portcullis_base::names::http_url::{HttpUrl, UrlError};
 use portcullis_base::names::object::ObjectName;
-use portcullis_base::names::responder::{ResponderUrl, UrlError};
 use portcullis_settings::Settings;
 use portcullis_snapshot::providers::{KeySource, Provider};
 use portcullis_store::Store;
@@ -65,7 +65,7 @@ pub(super) fn resolve(
         KeySource::Url(url) => Some(url.to_string()),
         KeySource::Inline(_) => None,
     };
-    if let Some(url) = url.as_deref().map(ResponderUrl::parse_trusted).transpose()? {
+    if let Some(url) = url.as_deref().map(HttpUrl::parse_trusted).transpose()? {
         guarded_endpoint(&url.host(), url.port, settings)?;
     }
     let ca_secret = ca_secret.transpose().map_err(ProviderError::CaName)?;

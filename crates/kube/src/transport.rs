@@ -17,7 +17,7 @@ use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::client::{Body, ClientBuilder, ConfigExt};
 use kube::{Client, Config};
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::{self, lookup};
 use tokio::time::timeout;
 use tower_service::Service;
@@ -61,7 +61,7 @@ fn usable_proxy(proxy: Uri, server: &Uri) -> Option<Uri> {
     let mut variables =
         ["HTTPS_PROXY", "https_proxy"].into_iter().filter_map(|name| std::env::var(name).ok());
     let is_from_variable = variables.any(|text| text.parse::<Uri>().is_ok_and(|it| it == proxy));
-    let url = ResponderUrl::parse_trusted(&server.to_string());
+    let url = HttpUrl::parse_trusted(&server.to_string());
     if is_from_variable && url.is_ok_and(|url| outgoing::is_direct(&url)) {
         return None;
     }

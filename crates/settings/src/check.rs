@@ -301,7 +301,7 @@ const MAX_WORKERS: usize = 1024;
 
 #[cfg(test)]
 mod tests {
-    use portcullis_base::names::responder::ResponderUrl;
+    use portcullis_base::names::http_url::HttpUrl;
 
     use super::*;
     use crate::choices::Source;
@@ -325,7 +325,7 @@ mod tests {
             ssl_protocols: Vec::new(),
             bind_address: Vec::new(),
             https_port: 8080,
-            ocsp_proxy: ResponderUrl::parse("https://proxy").ok(),
+            ocsp_proxy: HttpUrl::parse("https://proxy").ok(),
             ingress_class: "two words".into(),
             no_tls_redirect_locations: vec!["healthz".into()],
             ..Settings::default()

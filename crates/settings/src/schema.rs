@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::names::object::ObjectName;
-use portcullis_base::names::responder::ResponderUrl;
 
 use self::generate::settings;
 use super::buckets::Bound;
@@ -433,10 +433,10 @@ settings! {
     ocsp_concurrency: usize = 8,
         Dynamic, Count("requests"), "32";
     /// Replacements for the OCSP responders and CRL URLs in certificates, as `http://old=http://new`.
-    ocsp_responder_overrides: BTreeMap<String, ResponderUrl> = BTreeMap::new(),
+    ocsp_responder_overrides: BTreeMap<String, HttpUrl> = BTreeMap::new(),
         Dynamic, None, "http://ocsp.example.com=http://ocsp.internal:8080";
     /// HTTP proxy for OCSP, CRLs and ARI.
-    ocsp_proxy: Option<ResponderUrl> = None,
+    ocsp_proxy: Option<HttpUrl> = None,
         Dynamic, None, "http://proxy.internal:3128";
     /// Downloads the CRLs of served certificates to detect their [revocation](revocation.md).
     enable_crl_checks: bool = true,
@@ -447,7 +447,7 @@ settings! {
         Dynamic, None, "false";
     /// ACME directories for `enable-ari-checks`, as `NAME=URL`. `NAME` is a part of the common name or organization of
     /// the issuer. Let's Encrypt, Google Trust Services and ZeroSSL need no entry.
-    ari_directories: BTreeMap<String, ResponderUrl> = BTreeMap::new(),
+    ari_directories: BTreeMap<String, HttpUrl> = BTreeMap::new(),
         Dynamic, None, "ExampleCorp=https://ca.internal/acme/directory";
 
     // Automatic certificates.
@@ -503,7 +503,7 @@ settings! {
         Restart("issuers are started with the process"), None, "203.0.113.7, 2001:db8::7";
     /// Service that approves certificates for server names that are not configured, see
     /// [customer domains](acme.md#customer-domains).
-    acme_ask_url: Option<ResponderUrl> = None,
+    acme_ask_url: Option<HttpUrl> = None,
         Restart("issuers are started with the process"), None, "http://accounts.shop.svc/tls/ask";
     /// Maximum number of domains that `acme-ask-url` can approve.
     acme_ask_limit: usize = 5000,

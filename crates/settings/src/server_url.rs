@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use serde_json::Value as Json;
 
 use super::value::{Scalar, Unit};
@@ -65,7 +65,7 @@ impl Scalar for ServerUrl {
 }
 
 fn server(text: &str, default_port: u16) -> Option<(String, u16)> {
-    let url = ResponderUrl::parse_trusted(&format!("http://{text}")).ok().filter(|url| url.path == "/")?;
+    let url = HttpUrl::parse_trusted(&format!("http://{text}")).ok().filter(|url| url.path == "/")?;
     let has_port = text.rsplit(']').next()?.contains(':');
     Some((url.host(), if has_port { url.port } else { default_port }))
 }

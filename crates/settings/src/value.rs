@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::names::object::ObjectName;
-use portcullis_base::names::responder::ResponderUrl;
 use portcullis_base::outgoing::lookup::loopback_addresses;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value as Json;
@@ -276,7 +276,7 @@ impl Scalar for String {
     }
 }
 
-impl Scalar for ResponderUrl {
+impl Scalar for HttpUrl {
     fn read(text: &str, _: Unit) -> Option<Self> {
         Self::parse_trusted(text).ok()
     }

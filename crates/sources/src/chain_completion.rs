@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use portcullis_base::backoff::Backoff;
 use portcullis_base::causes::with_causes;
 use portcullis_base::fair_queue::FairSlots;
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_certs::keys::CaCertificate;
 use portcullis_certs::map::Certificate;
 use portcullis_certs::stapler::OcspSettings;
@@ -117,7 +117,7 @@ impl Shared {
     }
 
     async fn attempt(&self, namespace: &Arc<str>, url: &str) -> anyhow::Result<Vec<CaCertificate>> {
-        let url = ResponderUrl::parse(url)?;
+        let url = HttpUrl::parse(url)?;
         let _slot = self.slots.acquire(namespace.clone()).await.context("too many downloads are waiting")?;
         let settings = self.settings.borrow().clone();
         let (header, roots, received) = (None, Vec::new(), Arc::default());

@@ -10,7 +10,6 @@ pub mod content;
 mod diagnostics;
 mod endpoints;
 mod folders;
-mod halves;
 mod read;
 mod roots;
 mod schedule;
@@ -19,6 +18,7 @@ mod strays;
 mod tests;
 mod tree;
 pub(super) mod unit;
+mod unpaired_files;
 mod watch;
 
 use std::future::pending;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use http::header::{ETAG, IF_NONE_MATCH};
 use http::{HeaderValue, StatusCode};
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::{clock, pem};
 use portcullis_certs::stapler::OcspSettings;
 use portcullis_store::list_downloads::{Download, ListKey};
@@ -140,7 +140,7 @@ impl Renewal {
         let turn = self.shared.budget.turn(self.key.0.1.namespace.clone()).await;
         let meter = self.shared.budget.meter(&turn);
         let request = Get {
-            url: ResponderUrl::parse(&self.key.1)?,
+            url: HttpUrl::parse(&self.key.1)?,
             trusted: false,
             header: self.tag.clone().map(|tag| (IF_NONE_MATCH, tag)),
             roots: self.authorities.trust().certificates().chain(self.shared.roots.clone()).collect(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::quoted;
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_tls::client_auth::{AuthoritiesError, ClientAuthorities};
 use portcullis_tls::path::RevocationList;
 
@@ -112,7 +112,7 @@ fn urls(metadata: &Metadata) -> Result<Vec<Arc<str>>, String> {
     if !(1..=MAX_URLS).contains(&urls.len()) {
         return Err(format!("{ANNOTATION} must be a text with 1 to {MAX_URLS} URLs, separated by commas"));
     }
-    let check = |(at, url): (usize, &str)| match ResponderUrl::parse(url) {
+    let check = |(at, url): (usize, &str)| match HttpUrl::parse(url) {
         Ok(_) => Ok(url.into()),
         Err(error) => Err(format!(
             "URL {} in {ANNOTATION} is invalid: {error}; write a comma within a URL as %2C",

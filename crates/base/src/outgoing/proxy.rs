@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::http_exchange::MAX_HEAD;
-use crate::names::responder::ResponderUrl;
+use crate::names::http_url::HttpUrl;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProxyError {
@@ -37,13 +37,13 @@ pub enum ProxyError {
 
 #[derive(Clone, Debug)]
 pub(super) struct Proxy {
-    pub url: ResponderUrl,
+    pub url: HttpUrl,
     /// Marked as sensitive, so `Debug` omits it.
     pub authorization: Option<HeaderValue>,
 }
 
 impl Proxy {
-    pub fn without_credentials(url: &ResponderUrl) -> Self {
+    pub fn without_credentials(url: &HttpUrl) -> Self {
         Self { url: url.clone(), authorization: None }
     }
 
@@ -51,7 +51,7 @@ impl Proxy {
     pub fn parse(text: &str) -> Option<Self> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         let (credentials, host) = rest.rsplit_once('@').map_or((None, rest), |(it, host)| (Some(it), host));
-        let url = ResponderUrl::parse_trusted(&format!("{scheme}://{host}")).ok().filter(|url| !url.https)?;
+        let url = HttpUrl::parse_trusted(&format!("{scheme}://{host}")).ok().filter(|url| !url.https)?;
         Some(Self { url, authorization: credentials.and_then(basic) })
     }
 

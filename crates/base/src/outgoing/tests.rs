@@ -8,8 +8,8 @@ use tokio::net::TcpListener;
 use super::happy_eyeballs::{MAX_ATTEMPTS, race};
 use super::*;
 
-fn url(text: &str) -> ResponderUrl {
-    ResponderUrl::parse_trusted(text).unwrap()
+fn url(text: &str) -> HttpUrl {
+    HttpUrl::parse_trusted(text).unwrap()
 }
 
 fn variables(set: &[(&str, &str)]) -> Variables {

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::proxy::{Proxy, ProxyError};
 use crate::names::domains::is_within;
-use crate::names::responder::{ResponderHost, ResponderUrl};
+use crate::names::http_url::{HttpUrl, ResponderHost};
 
 /// Names that mean something else, or nothing, to a proxy outside the pod or the cluster.
 const LOCAL_DOMAINS: [&str; 3] = ["localhost", "svc", "cluster.local"];
@@ -39,7 +39,7 @@ impl Variables {
         }
     }
 
-    pub(super) fn proxy_for(&self, url: &ResponderUrl) -> Result<Option<&Proxy>, ProxyError> {
+    pub(super) fn proxy_for(&self, url: &HttpUrl) -> Result<Option<&Proxy>, ProxyError> {
         let is_local = match &url.host {
             ResponderHost::Name(name) => LOCAL_DOMAINS.iter().any(|domain| is_within(name, domain)),
             ResponderHost::Address(address) => address.to_canonical().is_loopback(),
@@ -90,7 +90,7 @@ impl Exception {
         Some(Self { hosts, port })
     }
 
-    fn covers(&self, url: &ResponderUrl) -> bool {
+    fn covers(&self, url: &HttpUrl) -> bool {
         self.port.is_none_or(|port| port == url.port)
             && match (&self.hosts, &url.host) {
                 (Hosts::All, _) => true,

@@ -9,7 +9,7 @@ use http::header::{ACCEPT, CONNECTION, HeaderValue};
 use http::{Method, Uri};
 use http_body_util::Full;
 use portcullis_base::http_exchange::{ExchangeError, exchange};
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::{self, ConnectError, Rules};
 use portcullis_tls::client::{Alpn, ClientTls, Roots};
 use tokio::time::timeout;
@@ -46,7 +46,7 @@ pub async fn get(url: &Uri, roots: Option<&RootBundle>) -> Result<Bytes, FetchEr
 
 async fn attempt(url: &Uri, roots: Option<&RootBundle>) -> Result<Bytes, FetchError> {
     let authority = url.authority().ok_or(FetchError::NoHost)?;
-    let origin = ResponderUrl::parse_trusted(&format!("https://{authority}")).map_err(|_| FetchError::Url)?;
+    let origin = HttpUrl::parse_trusted(&format!("https://{authority}")).map_err(|_| FetchError::Url)?;
     let connection = outgoing::connect(&origin, Rules::TRUSTED).await?;
     let request = connection
         .request(Method::GET, url.path_and_query().map_or("/", |path| path.as_str()))

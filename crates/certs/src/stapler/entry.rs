@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_base::names::responder::{ResponderHost, ResponderUrl};
+use portcullis_base::names::http_url::{HttpUrl, ResponderHost};
 use portcullis_base::outgoing::is_permitted;
 
 use super::StapleRequest;
@@ -248,12 +248,11 @@ impl OcspEntry {
 }
 
 /// The responder for `url`, and whether it comes from the settings and is therefore trusted.
-fn responder(url: &str, settings: &OcspSettings) -> Result<(ResponderUrl, bool), String> {
+fn responder(url: &str, settings: &OcspSettings) -> Result<(HttpUrl, bool), String> {
     if let Some(target) = settings.overrides.get(url) {
         return Ok((target.clone(), true));
     }
-    let target =
-        ResponderUrl::parse(url).map_err(|error| format!("the responder URL is not allowed: {error}"))?;
+    let target = HttpUrl::parse(url).map_err(|error| format!("the responder URL is not allowed: {error}"))?;
     // An address in the URL can be checked now, also if a proxy would connect to it.
     if let ResponderHost::Address(address) = target.host
         && !is_permitted(address, &settings.allowed_cidrs)

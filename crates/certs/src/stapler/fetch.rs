@@ -13,7 +13,7 @@ use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request as HttpRequest};
 use http_body_util::Full;
 use portcullis_base::http_exchange::{ExchangeError, exchange};
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::{ConnectError, Connection, Connector, ProxyError, Resolve};
 use rustls_pki_types::CertificateDer;
 use tokio::time::timeout;
@@ -28,7 +28,7 @@ pub const MAX_RESPONSE: usize = 64 * 1024;
 /// An OCSP request and its destination.
 #[derive(Clone, Debug)]
 pub struct Order {
-    pub target: ResponderUrl,
+    pub target: HttpUrl,
     /// The URL comes from the settings: its address is not checked.
     pub trusted: bool,
     pub request: Request,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::Rules;
 
 /// The names in parentheses are keys of the settings file.
@@ -20,9 +20,9 @@ pub struct OcspSettings {
     pub allowed_cidrs: Vec<IpNet>,
     /// Replacements for URLs in certificates (`ocsp-responder-overrides`). Their addresses are not checked, because
     /// only the operator can change settings.
-    pub overrides: BTreeMap<String, ResponderUrl>,
+    pub overrides: BTreeMap<String, HttpUrl>,
     /// URL of an HTTP proxy, of which host and port are used (`ocsp-proxy`).
-    pub proxy: Option<ResponderUrl>,
+    pub proxy: Option<HttpUrl>,
 }
 
 impl OcspSettings {

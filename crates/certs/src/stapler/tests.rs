@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -266,7 +266,7 @@ async fn an_override_replaces_the_responder() {
     let pki = Pki::new();
     let inner = "http://10.0.0.7:8080/";
     let wanted = pki.wanted("http://ocsp.closed.example/");
-    let overrides = [("http://ocsp.closed.example/".to_owned(), ResponderUrl::parse(inner).unwrap())];
+    let overrides = [("http://ocsp.closed.example/".to_owned(), HttpUrl::parse(inner).unwrap())];
     let trusted = Arc::new(AtomicUsize::new(0));
     let (good, counter) = (pki.responder(), trusted.clone());
     let answer: ResponseFn = Box::new(move |order| {

@@ -21,7 +21,7 @@ use portcullis_store::routes::{Owner, RouteSet};
 use portcullis_telemetry::route_stats::RouteStats;
 
 use super::attach::ByHost;
-use super::cession::{self, Cession};
+use super::listener_precedence::{self, Cession};
 use super::parents::Parent;
 use super::rules::{Candidate, RouteBuilder, RuleTarget};
 use super::sharing;
@@ -30,12 +30,12 @@ use super::unattached::Unattached;
 use crate::Compiled;
 use crate::classes::Classes;
 use crate::client_auth::ClientAuths;
+use crate::host_ingresses::HostIngresses;
 use crate::host_wide::{HostWide, snippets};
 use crate::outranked::guarded::GuardedHost;
 use crate::ownership::{CONTESTED, NOT_OWNED, Ownership};
 use crate::report::Subject;
 use crate::reserved_fields;
-use crate::residents::Residents;
 
 const HOSTNAMES: &str = "spec.hostnames";
 
@@ -151,10 +151,10 @@ impl HostBuilder<'_, '_> {
     ) -> HostState {
         let (parents, settings) = (state.parents.clone(), &self.snapshot.settings);
         let mut outcome = HostState::default();
-        for cession in cession::cessions(&parents, &state.by_hostname, host, attachments) {
+        for cession in listener_precedence::cessions(&parents, &state.by_hostname, host, attachments) {
             self.cede(state, &cession, attachments, &mut outcome);
         }
-        let ingresses = Residents::of(self.store, classes, settings, host);
+        let ingresses = HostIngresses::of(self.store, classes, settings, host);
         for attachments in attachments.chunk_by(|a, b| a.listener == b.listener) {
             let Some(oldest) = sharing::oldest(attachments.iter()) else { continue };
             let found = state::find(&parents, &oldest.listener);
@@ -209,7 +209,7 @@ impl HostBuilder<'_, '_> {
     /// The Ingress that keeps the host from the `attachments` of a listener. Reports the losing namespaces.
     fn keeper<'i>(
         &mut self,
-        ingresses: &Residents<'i, '_>,
+        ingresses: &HostIngresses<'i, '_>,
         parent: &Parent,
         oldest: &Attachment,
         attachments: &[Arc<Attachment>],

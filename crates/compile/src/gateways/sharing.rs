@@ -15,7 +15,7 @@ use super::parents::Parent;
 use super::rules::Candidate;
 use super::state::{Attachment, Dirty, GatewayState};
 
-use crate::residents::Residents;
+use crate::host_ingresses::HostIngresses;
 
 pub(super) type PathEntry = (PathMatch, Box<str>, Arc<Route>);
 
@@ -32,12 +32,12 @@ pub(super) fn oldest<'a>(
 }
 
 /// The Ingresses that claim the host themselves, the oldest first.
-pub(super) fn claims<'a>(residents: &Residents<'a, '_>) -> Vec<&'a Arc<RouteSet>> {
-    let host = residents.host;
+pub(super) fn claims<'a>(ingresses: &HostIngresses<'a, '_>) -> Vec<&'a Arc<RouteSet>> {
+    let host = ingresses.host;
     let is_alias =
-        |set: &RouteSet| !residents.is_guest(set) && set.host_effects.aliases.binary_search(host).is_ok();
-    let sets = residents.sets.iter().filter(|set| set.has_host(host) || is_alias(set));
-    let mut claims: Vec<_> = sets.chain(&residents.redirecting).copied().collect();
+        |set: &RouteSet| !ingresses.is_guest(set) && set.host_effects.aliases.binary_search(host).is_ok();
+    let sets = ingresses.sets.iter().filter(|set| set.has_host(host) || is_alias(set));
+    let mut claims: Vec<_> = sets.chain(&ingresses.redirecting).copied().collect();
     claims.retain(|set| !set.index.is_solver);
     claims.sort_by_key(|set| set.owner.age_order());
     claims

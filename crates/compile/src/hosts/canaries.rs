@@ -15,7 +15,7 @@ use super::claims::PathClaims;
 use super::paths::Key;
 use super::syntax::Syntax;
 use super::{Hosts, paths};
-use crate::residents::Residents;
+use crate::host_ingresses::HostIngresses;
 
 pub(super) struct CanaryRule<'a> {
     set: &'a Arc<RouteSet>,
@@ -29,16 +29,16 @@ impl<'a> Hosts<'a> {
     /// Assigns canaries to the paths in `claims`. Only the oldest one for a path is used.
     pub(super) fn canaries(
         &mut self,
-        residents: &Residents<'a, '_>,
+        ingresses: &HostIngresses<'a, '_>,
         syntax: &Syntax<'_>,
         claims: &PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) -> Canaries<'a> {
         let (mut canaries, is_nginx) = (Canaries::default(), self.is_nginx());
-        let host = residents.host;
-        for &set in &residents.canaries {
+        let host = ingresses.host;
+        for &set in &ingresses.canaries {
             let Role::Canary(rules) = &set.role else { continue };
-            for rule in residents.rules_of(set).iter().chain(&set.default) {
+            for rule in ingresses.rules_of(set).iter().chain(&set.default) {
                 let patterns = syntax.has_patterns(set).then_some(&mut self.patterns);
                 let Ok(key) = paths::key(set, rule, patterns, is_nginx, found) else { continue };
                 let canary = CanaryRule { set, rules, rule };

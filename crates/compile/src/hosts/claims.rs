@@ -19,8 +19,8 @@ use portcullis_store::routes::{Role, RouteSet, Rule, RuleAction};
 use super::Hosts;
 use super::paths::{self, Key};
 use super::syntax::Syntax;
+use crate::host_ingresses::HostIngresses;
 use crate::outranked::guarded::{SAME_RULES, warning};
-use crate::residents::Residents;
 use guests::{claim_rest, outranks, remove_respellings, report_taken};
 
 #[derive(Clone)]
@@ -44,7 +44,7 @@ pub(super) type PathClaims<'a> = HashMap<Key, PathClaim<'a>>;
 impl<'a> Hosts<'a> {
     pub(super) fn claims(
         &mut self,
-        residents: &Residents<'a, '_>,
+        ingresses: &HostIngresses<'a, '_>,
         syntax: &Syntax<'_>,
         found: &mut Vec<Diagnostic>,
     ) -> PathClaims<'a> {
@@ -52,18 +52,18 @@ impl<'a> Hosts<'a> {
         // The other possible meaning of paths with an unclear type, used if no other rule has them.
         let mut uncertain = PathClaims::default();
         let mut refusals = Vec::new();
-        let (host, mut sets) = (residents.host, residents.sets.clone());
+        let (host, mut sets) = (ingresses.host, ingresses.sets.clone());
         // A set that may be a canary must not take a path from another set of its namespace.
         let is_doubtful = |set: &RouteSet| {
             set.role == Role::Unreadable
-                && residents.sets.iter().any(|it| it.role == Role::Main && it.owner.is_beside(&set.owner))
+                && ingresses.sets.iter().any(|it| it.role == Role::Main && it.owner.is_beside(&set.owner))
         };
         sets.sort_by_cached_key(|set| is_doubtful(set));
         for &set in &sets {
             let _mark = mark(set.owner.kind, set.name(), Blame::Full);
             let has_patterns = syntax.has_patterns(set);
             let is_unreadable = set.host_effects.paths == PathSyntax::Unreadable;
-            for rule in residents.rules_of(set) {
+            for rule in ingresses.rules_of(set) {
                 let rewriting = &rule.effects.rewriting;
                 if let (Some(backend_host), RuleAction::Forward(_)) = (&rewriting.host, &rule.answer)
                     && backend_host.of(&rule.answer).is_none()
@@ -86,27 +86,27 @@ impl<'a> Hosts<'a> {
                 }
                 match claims.entry(key) {
                     Entry::Vacant(entry) => _ = entry.insert(claim()),
-                    Entry::Occupied(entry) => report_taken(residents, &claim(), entry.get().set, found),
+                    Entry::Occupied(entry) => report_taken(ingresses, &claim(), entry.get().set, found),
                 }
             }
         }
         // Default backends serve the remaining requests for the hosts of their set, or for unknown hosts if it has no
         // rules.
         for (set, rule) in sets.into_iter().filter_map(|set| Some((set, set.default.as_ref()?))) {
-            if residents.is_guest(set) && *host != HostPattern::Any {
+            if ingresses.is_guest(set) && *host != HostPattern::Any {
                 let consequence = "has no effect there. To serve the remaining requests, add the path /";
-                found.extend(residents.report(set, rule.field.to_string(), Severity::Warning, consequence));
+                found.extend(ingresses.report(set, rule.field.to_string(), Severity::Warning, consequence));
             } else {
-                claim_rest(residents, &mut claims, PathClaim { set, claimed: Claimed::Rule(rule) }, found);
+                claim_rest(ingresses, &mut claims, PathClaim { set, claimed: Claimed::Rule(rule) }, found);
                 found.extend(self.outranked_default(host, set, rule, &claims));
             }
         }
         for (key, claim) in uncertain {
             claims.entry(key).or_insert(claim);
         }
-        remove_respellings(residents, &mut claims, found);
-        self.refuse(residents, refusals, &mut claims);
-        if let Some((set, annotation)) = residents.closed_by() {
+        remove_respellings(ingresses, &mut claims, found);
+        self.refuse(ingresses, refusals, &mut claims);
+        if let Some((set, annotation)) = ingresses.closed_by() {
             claims.insert(
                 (PathMatch::Prefix, "/".into()),
                 PathClaim { set, claimed: Claimed::Closed(annotation) },
@@ -147,14 +147,14 @@ impl<'a> Hosts<'a> {
     /// the same namespace are closed: these would expose what the rule protects.
     fn refuse(
         &mut self,
-        residents: &Residents<'_, '_>,
+        ingresses: &HostIngresses<'_, '_>,
         refusals: Vec<(Key, PathClaim<'a>)>,
         claims: &mut PathClaims<'a>,
     ) {
         if refusals.is_empty() {
             return;
         }
-        let served = self.serving(residents, claims);
+        let served = self.serving(ingresses, claims);
         let (mut closing, mut allowance) = (Vec::new(), Allowance::default());
         let mut texts = HashMap::<_, Vec<_>>::default();
         for (kind, text, claim) in served.entries().filter(|(kind, ..)| *kind == PathMatch::Text) {

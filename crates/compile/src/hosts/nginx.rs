@@ -10,7 +10,7 @@ use portcullis_store::routes::RouteSet;
 
 use super::Hosts;
 use super::claims::{Claimed, PathClaim, PathClaims};
-use crate::residents::Residents;
+use crate::host_ingresses::HostIngresses;
 
 impl<'a> Hosts<'a> {
     pub(super) fn is_nginx(&self) -> bool {
@@ -21,13 +21,13 @@ impl<'a> Hosts<'a> {
     /// come last.
     pub(super) fn covering_set(
         &self,
-        residents: &Residents<'a, '_>,
+        ingresses: &HostIngresses<'a, '_>,
         claims: &PathClaims<'a>,
     ) -> Option<&'a Arc<RouteSet>> {
         let is_needed = self.is_nginx()
-            && *residents.host != HostPattern::Any
+            && *ingresses.host != HostPattern::Any
             && !claims.contains_key(&(PathMatch::Prefix, "/".into()));
-        residents.own().filter(|_| is_needed).min_by_key(|set| set.index.is_solver)
+        ingresses.own().filter(|_| is_needed).min_by_key(|set| set.index.is_solver)
     }
 
     /// Redirects `/docs` to `/docs/` if only that has a rule.

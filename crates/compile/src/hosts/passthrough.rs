@@ -15,9 +15,9 @@ use portcullis_store::routes::{RouteSet, RuleAction, ServiceBackend};
 
 use super::Hosts;
 use crate::backend_tls::has_tls_backend;
+use crate::host_ingresses::HostIngresses;
 use crate::host_wide::HostWide;
 use crate::ownership::CLOSES;
-use crate::residents::Residents;
 
 const SSL_PASSTHROUGH: &str = "ssl-passthrough";
 
@@ -36,10 +36,10 @@ pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic
 
 /// The backends of a host that terminate TLS, for all rules that name them.
 pub(super) fn tls_backends<'a>(
-    residents: &Residents<'a, '_>,
+    ingresses: &HostIngresses<'a, '_>,
     settings: &Settings,
 ) -> BTreeSet<&'a ServiceBackend> {
-    let root = |set: &'a Arc<RouteSet>| match &residents
+    let root = |set: &'a Arc<RouteSet>| match &ingresses
         .rules_of(set)
         .iter()
         .chain(&set.default)
@@ -49,7 +49,7 @@ pub(super) fn tls_backends<'a>(
         RuleAction::Forward(backend) => Some(backend),
         RuleAction::NotFound | RuleAction::Refuse => None,
     };
-    residents.sets.iter().copied().filter(|set| has_tls_backend(set, settings)).filter_map(root).collect()
+    ingresses.sets.iter().copied().filter(|set| has_tls_backend(set, settings)).filter_map(root).collect()
 }
 
 impl Hosts<'_> {
@@ -57,15 +57,15 @@ impl Hosts<'_> {
     /// guest's backend.
     pub(super) fn close_passthrough_of_guests(
         &self,
-        residents: &Residents<'_, '_>,
+        ingresses: &HostIngresses<'_, '_>,
         options: &mut HostWide,
         found: &mut Vec<Diagnostic>,
     ) {
         let passes = |set: &&Arc<RouteSet>| set.host_effects.passthrough.is_some();
-        for guest in residents.guests().filter(|set| self.settings.enable_ssl_passthrough && passes(set)) {
+        for guest in ingresses.guests().filter(|set| self.settings.enable_ssl_passthrough && passes(set)) {
             options.close(guest.name(), SSL_PASSTHROUGH);
             let field = annotations::field_in(guest, SSL_PASSTHROUGH, self.settings);
-            found.extend(residents.report(guest, field, Severity::Error, CLOSES));
+            found.extend(ingresses.report(guest, field, Severity::Error, CLOSES));
         }
     }
 
@@ -73,14 +73,14 @@ impl Hosts<'_> {
     pub(super) fn passthrough(
         &self,
         host: &Host,
-        residents: &Residents<'_, '_>,
+        ingresses: &HostIngresses<'_, '_>,
         found: &mut Vec<Diagnostic>,
     ) -> Option<Arc<Passthrough>> {
         if !self.settings.enable_ssl_passthrough {
             return None;
         }
         let mut result = None;
-        for set in residents.own() {
+        for set in ingresses.own() {
             let Some(stated) = set.host_effects.passthrough else { continue };
             let route =
                 root(&host.routes, &set.name().namespace).filter(|route| route.ingress == *set.name());

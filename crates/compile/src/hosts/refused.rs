@@ -11,8 +11,8 @@ use portcullis_snapshot::paths::PathMap;
 use super::Hosts;
 use super::routes::{SharedByRoutes, reuse_host};
 use crate::derived::Identity;
+use crate::host_ingresses::HostIngresses;
 use crate::host_wide::HostWide;
-use crate::residents::Residents;
 
 /// The hosts and aliases of a smaller Ingress have routes of their own, so the admin API lists them.
 const MAX_LISTED_HOSTS: usize = 50;
@@ -21,18 +21,18 @@ impl<'a> Hosts<'a> {
     /// A host that answers all requests with 503. `None` if it has paths, or another object has a claim to it.
     pub(super) fn refused_host(
         &mut self,
-        residents: &Residents<'a, '_>,
+        ingresses: &HostIngresses<'a, '_>,
         clusters: &ClusterMap,
         previous: Option<&Arc<Host>>,
     ) -> Option<Arc<Host>> {
-        let [set] = residents.sets[..] else { return None };
+        let [set] = ingresses.sets[..] else { return None };
         let is_shared = set.is_refused()
             && set.hosts.len() + set.host_effects.aliases.len() > MAX_LISTED_HOSTS
-            && *residents.host != HostPattern::Any
-            && residents.rules_of(set).is_empty()
-            && residents.canaries.is_empty()
-            && residents.redirecting.is_empty()
-            && !residents.is_guest(set);
+            && *ingresses.host != HostPattern::Any
+            && ingresses.rules_of(set).is_empty()
+            && ingresses.canaries.is_empty()
+            && ingresses.redirecting.is_empty()
+            && !ingresses.is_guest(set);
         if !is_shared {
             return None;
         }
@@ -47,7 +47,7 @@ impl<'a> Hosts<'a> {
             }
         };
         let host = Host {
-            pattern: residents.host.clone(),
+            pattern: ingresses.host.clone(),
             routes: PathMap::default(),
             guard_index: GuardIndex::default(),
             unmatched: Some(route),

@@ -11,7 +11,7 @@ use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::PathSyntax;
 
 use super::paths;
-use crate::residents::Residents;
+use crate::host_ingresses::HostIngresses;
 
 /// The sets that turn paths into regular expressions.
 pub(super) struct Syntax<'a> {
@@ -22,20 +22,20 @@ pub(super) struct Syntax<'a> {
 
 impl<'a> Syntax<'a> {
     /// Sets that did not request regular expressions get a diagnostic.
-    pub fn of(residents: &Residents<'a, '_>, found: &mut Vec<Diagnostic>) -> Self {
-        let requests = |set: &&Arc<RouteSet>| makes_patterns(residents, set);
-        let of_owner = residents.own().find(requests).map(Arc::as_ref);
+    pub fn of(ingresses: &HostIngresses<'a, '_>, found: &mut Vec<Diagnostic>) -> Self {
+        let requests = |set: &&Arc<RouteSet>| makes_patterns(ingresses, set);
+        let of_owner = ingresses.own().find(requests).map(Arc::as_ref);
         let mut syntax = Self { of_owner, of_guests: HashMap::default() };
-        for guest in residents.guests().filter(|set| of_owner.is_none() && requests(set)) {
+        for guest in ingresses.guests().filter(|set| of_owner.is_none() && requests(set)) {
             syntax.of_guests.entry(&guest.name().namespace).or_insert(guest);
         }
-        for set in residents.sets.iter().filter(|set| !requests(set)) {
+        for set in ingresses.sets.iter().filter(|set| !requests(set)) {
             let report =
-                |cause: &RouteSet| paths::turned_into_patterns(set, residents.name_in(set), cause.name());
+                |cause: &RouteSet| paths::turned_into_patterns(set, ingresses.name_in(set), cause.name());
             found.extend(syntax.cause(set).and_then(report));
         }
         for guest in syntax.of_guests.values() {
-            syntax.report_limit(residents, guest, found);
+            syntax.report_limit(ingresses, guest, found);
         }
         syntax
     }
@@ -49,9 +49,9 @@ impl<'a> Syntax<'a> {
     }
 
     /// Reports a guest whose annotation would change the paths of other namespaces.
-    fn report_limit(&self, residents: &Residents<'_, '_>, guest: &RouteSet, found: &mut Vec<Diagnostic>) {
-        let literal = residents.sets.iter().filter(|set| !self.has_patterns(set));
-        let rules = literal.flat_map(|set| residents.rules_of(set));
+    fn report_limit(&self, ingresses: &HostIngresses<'_, '_>, guest: &RouteSet, found: &mut Vec<Diagnostic>) {
+        let literal = ingresses.sets.iter().filter(|set| !self.has_patterns(set));
+        let rules = literal.flat_map(|set| ingresses.rules_of(set));
         // A path with operators relies on the guest, and a shorter path now serves its requests.
         let has_operators = |path: &str| path.contains(|char| r"\+*?()|[]{}^$".contains(char));
         let severities = rules.filter(|rule| paths::depends_on_syntax(rule));
@@ -60,16 +60,16 @@ impl<'a> Syntax<'a> {
         if let Some(severity) = severities.max() {
             let consequence = "has regular expressions (use-regex, rewrite-target) only for the paths of its own \
                                namespace. If other paths are regular expressions too, set use-regex on their Ingresses";
-            found.extend(residents.report(guest, "spec.rules".into(), severity, consequence));
+            found.extend(ingresses.report(guest, "spec.rules".into(), severity, consequence));
         }
     }
 }
 
 /// Whether a set turns paths into regular expressions, by `use-regex` or a rewrite.
-fn makes_patterns(residents: &Residents<'_, '_>, set: &RouteSet) -> bool {
+fn makes_patterns(ingresses: &HostIngresses<'_, '_>, set: &RouteSet) -> bool {
     set.host_effects.paths == PathSyntax::Patterns
         || set.effects.rewriting.redirect.is_some()
-        || residents.rules_of(set).iter().chain(&set.default).any(|rule| {
+        || ingresses.rules_of(set).iter().chain(&set.default).any(|rule| {
             let target = rule.effects.rewriting.target.as_ref();
             target.is_some_and(|target| target.as_str() != &*rule.path)
         })

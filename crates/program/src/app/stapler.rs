@@ -163,14 +163,14 @@ async fn collect_batches(mut events: mpsc::Receiver<StapleEvent>, batches: mpsc:
 
 #[cfg(test)]
 mod tests {
-    use portcullis_base::names::responder::ResponderUrl;
+    use portcullis_base::names::http_url::HttpUrl;
 
     use super::*;
 
     #[test]
     fn settings_of_the_gateway_are_used() {
         assert_eq!(ocsp_settings(&Settings::default()), OcspSettings::default());
-        let target = |url: &str| ResponderUrl::parse(url).unwrap();
+        let target = |url: &str| HttpUrl::parse(url).unwrap();
         let settings = Settings {
             enable_ocsp: false,
             ocsp_concurrency: 3,

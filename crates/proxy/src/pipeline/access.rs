@@ -8,6 +8,7 @@
 pub mod addresses;
 pub mod api_key;
 pub mod auth_filter;
+pub mod auth_service_cache;
 pub mod blocked;
 mod bounded_map;
 pub mod certificate;
@@ -19,7 +20,6 @@ pub mod grants;
 pub mod identities;
 mod limits;
 pub mod listener;
-pub mod login_cache;
 mod mesh_token;
 pub mod oidc;
 mod outcome;

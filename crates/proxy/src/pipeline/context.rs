@@ -52,7 +52,7 @@ pub struct RequestContext<'a> {
     pub allowance: Allowance,
     pub cors: Option<CrossOrigin>,
     pub rules: Option<Box<ResponseRules>>,
-    pub login_cookies: Option<Box<LoginCookies>>,
+    pub auth_service_cookies: Option<Box<AuthServiceCookies>>,
     /// At a waypoint: of the verified token, for the policies.
     pub claims: Option<Arc<Claims>>,
     pub filtering: Option<Box<Filtering>>,
@@ -84,7 +84,7 @@ pub enum LoginRole {
 }
 
 /// `Set-Cookie` of the authentication service.
-pub struct LoginCookies {
+pub struct AuthServiceCookies {
     pub lines: Vec<HeaderValue>,
     pub for_all_statuses: bool,
 }
@@ -144,7 +144,7 @@ impl<'a> RequestContext<'a> {
             allowance: Allowance::default(),
             cors: None,
             rules: None,
-            login_cookies: None,
+            auth_service_cookies: None,
             claims: None,
             filtering: None,
             grant: None,

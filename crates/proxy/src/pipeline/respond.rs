@@ -104,7 +104,7 @@ pub fn redirect(
             .discard(&context.connection.pipeline.worker.deadlines);
         match next {
             Ok(mut request) => {
-                let cookies = context.login_cookies.as_ref().map_or(&[][..], |cookies| &cookies.lines);
+                let cookies = context.auth_service_cookies.as_ref().map_or(&[][..], |cookies| &cookies.lines);
                 accel.keep(response, cookies, &mut context.record);
                 accel.own_cookies = context.own_cookies.take();
                 accel.pass_variables(&mut request, context.scripted.as_ref().map(|it| &it.assigned));
@@ -294,7 +294,7 @@ fn protect_login(headers: &mut Fields, role: LoginRole) {
 
 fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext<'_>) {
     let (connection, settings) = (context.connection, context.settings);
-    if let Some(cookies) = &context.login_cookies
+    if let Some(cookies) = &context.auth_service_cookies
         && (cookies.for_all_statuses || rules::is_usual(status))
     {
         cookies.lines.iter().for_each(|line| headers.append(SET_COOKIE, line));

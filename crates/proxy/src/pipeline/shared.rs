@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use portcullis_telemetry::untrusted_peers::UntrustedPeers;
 
-use super::access::login_cache::LoginCache;
+use super::access::auth_service_cache::AuthServiceCache;
 use super::access::oidc::cache::SessionCache;
 use super::access::password_checks::Passwords;
 use super::access::token_cache::TokenCaches;
@@ -26,7 +26,7 @@ pub struct Pipeline {
     pub limiter: Arc<Limiter>,
     pub untrusted_peers: Arc<UntrustedPeers>,
     pub passwords: Passwords,
-    pub login_cache: LoginCache,
+    pub auth_service_cache: AuthServiceCache,
     pub providers: Arc<Providers>,
     pub tokens: TokenCaches,
     pub sessions: SessionCache,
@@ -59,7 +59,7 @@ impl Pipeline {
             limiter,
             untrusted_peers,
             passwords: Passwords::new(password_cache),
-            login_cache: LoginCache::default(),
+            auth_service_cache: AuthServiceCache::default(),
             providers,
             tokens: TokenCaches::default(),
             sessions: SessionCache::default(),

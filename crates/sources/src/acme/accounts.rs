@@ -8,7 +8,7 @@ use data_encoding::BASE64URL_NOPAD;
 use instant_acme::ExternalAccountKey;
 use portcullis_base::names::HostName;
 use portcullis_base::names::domains::is_within;
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::text;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::AcmeKeyType;
@@ -130,7 +130,7 @@ impl AccountConfig {
     fn validated(mut self) -> anyhow::Result<Self> {
         ensure!(self.email.contains('@'), "email: expected an address such as you@example.com");
         ensure!(
-            ResponderUrl::parse_trusted(&self.directory).context("directory")?.https,
+            HttpUrl::parse_trusted(&self.directory).context("directory")?.https,
             "directory: must start with https://"
         );
         ensure!(

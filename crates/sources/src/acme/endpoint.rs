@@ -8,13 +8,13 @@ use anyhow::{Context, anyhow};
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::Full;
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::{self, Rules};
 use portcullis_base::{http_exchange, text};
 use portcullis_tls::client::{Alpn, ClientTls, Roots};
 
 pub struct Endpoint {
-    pub url: ResponderUrl,
+    pub url: HttpUrl,
     pub roots: Option<PathBuf>,
     pub timeout: Duration,
 }

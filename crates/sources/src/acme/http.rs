@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
 use portcullis_base::http_exchange::{self, ExchangeError};
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::{self, Rules};
 use portcullis_tls::client::{Alpn, ClientTls};
 use serde_json::Value;
@@ -151,7 +151,7 @@ impl HttpClient for Transport {
 
 /// Empty for an invalid URL.
 fn origin(url: &str) -> String {
-    ResponderUrl::parse_trusted(url).map(|url| url.origin()).unwrap_or_default()
+    HttpUrl::parse_trusted(url).map(|url| url.origin()).unwrap_or_default()
 }
 
 /// RFC 8288, section 3. A field may have several links, and a link several relations.
@@ -194,7 +194,7 @@ async fn send(
     url: &str,
     request: Request<BodyWrapper<Bytes>>,
 ) -> anyhow::Result<Response<Bytes>> {
-    let target = ResponderUrl::parse_trusted(url)?;
+    let target = HttpUrl::parse_trusted(url)?;
     ensure!(target.https, "ACME requires HTTPS");
     let (mut head, body) = request.into_parts();
     head.uri = target.path.parse()?;

@@ -33,12 +33,12 @@ use super::claims::Claims;
 use super::content::{self, Content, SETTINGS_FILES};
 use super::diagnostics::{Reported, file_error};
 use super::folders::Folders;
-use super::halves::Halves;
 use super::read::{self, Stamps, found};
 use super::roots::Roots;
 use super::schedule::Schedule;
 use super::strays::misnamed;
 use super::unit::{Place, Unit, is_hidden, is_volume};
+use super::unpaired_files::UnpairedFiles;
 use super::watch::{Touched, WatchError, Watcher};
 use crate::Health;
 use crate::origins::ObjectOrigin;
@@ -104,7 +104,7 @@ pub struct Tree {
     namespace: Arc<str>,
     hasher: ahash::RandomState,
     folders: Folders,
-    halves: Halves,
+    unpaired: UnpairedFiles,
     /// Boxed, because up to half of the slots are empty.
     units: AHashMap<Arc<Place>, Box<Loaded>>,
     objects: Claims<ObjectId, Place>,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use portcullis_base::fair_queue::FairSlots;
 use portcullis_base::http_exchange::ExchangeError;
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::Certificate;
 use portcullis_certs::ocsp::schedule::retry_delay;
@@ -59,8 +59,7 @@ impl Directories {
                 .push((name.clone(), shared.unwrap_or_else(|| Directory::new(&context, url.clone(), true))));
         }
         configured.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
-        let public =
-            |(name, url)| Some((name, Directory::new(&context, ResponderUrl::parse(url).ok()?, false)));
+        let public = |(name, url)| Some((name, Directory::new(&context, HttpUrl::parse(url).ok()?, false)));
         let public = PUBLIC_CAS.into_iter().filter_map(public).collect();
         Self { context, configured, public }
     }
@@ -155,14 +154,14 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
 
 struct Directory {
     context: Rc<Context>,
-    url: ResponderUrl,
+    url: HttpUrl,
     /// It comes from the settings: its address is not checked, and `acme-roots` applies.
     is_configured: bool,
     slots: FairSlots<Arc<str>>,
     /// A namespace waits here after a refusal, where it holds up no other.
     turns: FairSlots<Arc<str>>,
     /// The `renewalInfo` URL, and when it was read.
-    endpoint: Mutex<Option<(ResponderUrl, Instant)>>,
+    endpoint: Mutex<Option<(HttpUrl, Instant)>>,
     outage: RefCell<Option<Outage>>,
 }
 
@@ -182,7 +181,7 @@ struct Failure {
 }
 
 impl Directory {
-    fn new(context: &Rc<Context>, url: ResponderUrl, is_configured: bool) -> Rc<Self> {
+    fn new(context: &Rc<Context>, url: HttpUrl, is_configured: bool) -> Rc<Self> {
         Rc::new(Self {
             context: context.clone(),
             url,
@@ -219,7 +218,7 @@ impl Directory {
         Ok((info, renewal_info::retry_after(response.headers(), self.context.now())))
     }
 
-    async fn endpoint(&self) -> Result<ResponderUrl, Failure> {
+    async fn endpoint(&self) -> Result<HttpUrl, Failure> {
         let mut cached = self.endpoint.lock().await;
         if let Some(Outage { message, until, .. }) =
             self.outage.borrow().as_ref().filter(|it| it.until > Instant::now())
@@ -241,7 +240,7 @@ impl Directory {
     }
 
     /// Returns a response with the status 200.
-    async fn get(&self, url: ResponderUrl) -> Result<Response<Bytes>, Failure> {
+    async fn get(&self, url: HttpUrl) -> Result<Response<Bytes>, Failure> {
         let get = Get {
             trusted: self.is_configured && url.origin() == self.url.origin(),
             url,

@@ -9,7 +9,7 @@ use http::header::{CONNECTION, HeaderName, HeaderValue};
 use http::{Method, Response};
 use http_body_util::Full;
 use portcullis_base::http_exchange::{ExchangeError, response};
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::{self, ConnectError};
 use portcullis_certs::ocsp::https;
 use portcullis_certs::stapler::OcspSettings;
@@ -21,7 +21,7 @@ use tokio_util::io::InspectReader;
 const MAX_PERIODS: usize = 12;
 
 pub struct Get {
-    pub url: ResponderUrl,
+    pub url: HttpUrl,
     /// The URL comes from the settings: its address is not checked.
     pub trusted: bool,
     pub header: Option<(HeaderName, HeaderValue)>,

@@ -14,7 +14,7 @@ use http::header::{
     ETAG, HeaderMap, HeaderName, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED,
 };
 use portcullis_base::http_exchange::ExchangeError;
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_certs::map::Certificate;
 use portcullis_certs::ocsp::schedule::retry_delay;
 use portcullis_certs::revocation::CrlAnswer;
@@ -119,7 +119,7 @@ impl Lists {
             return Ok(list.clone());
         }
         let replacement = self.context.options.ocsp.overrides.get(&scope.url);
-        let url = replacement.cloned().map_or_else(|| ResponderUrl::parse(&scope.url), Ok);
+        let url = replacement.cloned().map_or_else(|| HttpUrl::parse(&scope.url), Ok);
         let url = url.map_err(|error| format!("the URL of the CRL is not allowed: {error}"))?;
         let (members, has_new, joined) = Default::default();
         let list = Rc::new(List { scope: scope.clone(), members, has_new, joined });
@@ -140,7 +140,7 @@ impl Lists {
 struct Downloader {
     context: Rc<Context>,
     list: Rc<List>,
-    url: ResponderUrl,
+    url: HttpUrl,
     trusted: bool,
     known: Option<Known>,
 }

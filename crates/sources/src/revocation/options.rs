@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::{pem, text};
 use portcullis_certs::stapler::OcspSettings;
 use portcullis_settings::Settings;
@@ -15,7 +15,7 @@ pub struct Options {
     pub(super) crl: bool,
     pub(super) ari: bool,
     /// By a part of the issuer's name.
-    pub(super) directories: BTreeMap<String, ResponderUrl>,
+    pub(super) directories: BTreeMap<String, HttpUrl>,
     /// Further roots for the connections to `directories` and for the downloads of CRLs.
     pub(super) roots: Option<PathBuf>,
     /// Address rules, overrides, proxy and timeout.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{HeaderMap, RETRY_AFTER};
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_certs::revocation::{AriAnswer, Verdict};
 use serde::Deserialize;
 use time::OffsetDateTime;
@@ -18,13 +18,13 @@ const MAX_EXPLANATION: usize = 512;
 const MAX_RETRY_AFTER: u64 = 24 * 3600;
 
 /// The `renewalInfo` URL in a directory.
-pub fn endpoint(directory: &[u8]) -> Option<ResponderUrl> {
+pub fn endpoint(directory: &[u8]) -> Option<HttpUrl> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Directory {
         renewal_info: String,
     }
-    ResponderUrl::parse_trusted(&serde_json::from_slice::<Directory>(directory).ok()?.renewal_info).ok()
+    HttpUrl::parse_trusted(&serde_json::from_slice::<Directory>(directory).ok()?.renewal_info).ok()
 }
 
 pub fn retry_after(headers: &HeaderMap, now: i64) -> Option<Duration> {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use http::HeaderName;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::names::object::ObjectName;
-use portcullis_base::names::responder::ResponderUrl;
 use portcullis_settings::field::Unit;
 use portcullis_settings::value::Scalar;
 use portcullis_snapshot::oidc::USER_FIELDS;
@@ -99,7 +99,7 @@ const PARAMETERS: Reader<Box<str>> = Reader {
 
 const PAGE: Reader<Box<str>> = Reader {
     expects: "an `https` or `http` URL",
-    read: |value| ResponderUrl::parse_trusted(value.text).map(|_| value.text.into()).or(Err(Invalid::Value)),
+    read: |value| HttpUrl::parse_trusted(value.text).map(|_| value.text.into()).or(Err(Invalid::Value)),
 };
 
 pub const ROWS: &[Annotation] = annotations! {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::HeaderName;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::names::object::ObjectName;
-use portcullis_base::names::responder::ResponderUrl;
 use portcullis_snapshot::providers::KeySource;
 use portcullis_snapshot::tokens::TokenSource;
 use portcullis_tokens::claims::ClaimName;
@@ -47,7 +47,7 @@ const AUDIENCES: Reader<Audiences> = Reader {
 const KEYS_URL: Reader<KeySource> = Reader {
     expects: "an `https` or `http` URL",
     read: |value| {
-        ResponderUrl::parse_trusted(value.text).map_err(|_| Invalid::Value)?;
+        HttpUrl::parse_trusted(value.text).map_err(|_| Invalid::Value)?;
         Ok(KeySource::Url(value.text.into()))
     },
 };

@@ -117,7 +117,7 @@ fn order(url: &str, settings: OcspSettings) -> Order {
 
 fn order_of(ca: &Ca, leaf: &Issued, url: &str, settings: OcspSettings) -> Order {
     Order {
-        target: ResponderUrl::parse(url).unwrap(),
+        target: HttpUrl::parse(url).unwrap(),
         trusted: false,
         request: Request::new(&leaf.der, &ca.der).unwrap(),
         post: false,
@@ -389,8 +389,7 @@ async fn https_responders_can_use_certificates_of_their_issuer() {
     let order = order_of(&ca, &server, "https://shop.example.com/", loopback());
     assert_eq!(client.fetch(order.clone()).await.unwrap(), "hello");
 
-    let other_name =
-        Order { target: ResponderUrl::parse("https://other.example.com/").unwrap(), ..order.clone() };
+    let other_name = Order { target: HttpUrl::parse("https://other.example.com/").unwrap(), ..order.clone() };
     assert!(matches!(client.fetch(other_name).await, Err(FetchError::Tls(_))));
     let other_issuer = Order { issuer: Ca::new("other").der.clone(), ..order };
     assert!(matches!(client.fetch(other_issuer).await, Err(FetchError::Tls(_))));
@@ -399,10 +398,8 @@ async fn https_responders_can_use_certificates_of_their_issuer() {
 #[tokio::test]
 async fn a_proxy_receives_the_complete_url() {
     let proxy = Responder::start(OK, Then::Close).await;
-    let settings = OcspSettings {
-        proxy: Some(ResponderUrl::parse(&proxy.url("/")).unwrap()),
-        ..OcspSettings::default()
-    };
+    let settings =
+        OcspSettings { proxy: Some(HttpUrl::parse(&proxy.url("/")).unwrap()), ..OcspSettings::default() };
     let (client, lookups) = resolving_to(vec![]);
     let order = order("http://ocsp.example.com/q", settings);
     let expected = order.request.get_url("http://ocsp.example.com/q").unwrap();
@@ -418,7 +415,7 @@ async fn https_requests_use_a_tunnel_through_the_proxy() {
     let ca = Ca::new("issuer");
     let server = ca.leaf().issue();
     let proxy = tls_responder(&server, true).await;
-    let proxy = Some(ResponderUrl::parse(&format!("http://{proxy}/")).unwrap());
+    let proxy = Some(HttpUrl::parse(&format!("http://{proxy}/")).unwrap());
     let order = order_of(&ca, &server, "https://shop.example.com/", OcspSettings { proxy, ..loopback() });
     assert_eq!(fetch(order).await.unwrap(), "hello");
 }
@@ -427,7 +424,7 @@ async fn https_requests_use_a_tunnel_through_the_proxy() {
 async fn errors_of_the_proxy_are_reported() {
     for answer in ["HTTP/1.1 403 No\r\n\r\n", "what?\r\n\r\n", ""] {
         let proxy = Responder::start(answer, Then::Close).await;
-        let proxy = Some(ResponderUrl::parse(&proxy.url("/")).unwrap());
+        let proxy = Some(HttpUrl::parse(&proxy.url("/")).unwrap());
         let order = order("https://shop.example.com/", OcspSettings { proxy, ..loopback() });
         let result = fetch(order).await;
         assert!(matches!(result, Err(FetchError::Proxy(_))), "{answer}: {result:?}");

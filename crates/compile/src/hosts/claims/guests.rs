@@ -8,15 +8,15 @@ use portcullis_snapshot::paths::{PathMap, PathMatch, Reservations};
 use portcullis_store::routes::RouteSet;
 
 use super::{Claimed, PathClaim, PathClaims, path_conflict};
+use crate::host_ingresses::HostIngresses;
 use crate::hosts::Hosts;
 use crate::hosts::paths::Key;
 use crate::ownership::reservations::{HeldPath, reserve};
-use crate::residents::Residents;
 
 impl<'a> Hosts<'a> {
     pub(in crate::hosts) fn reservations(
         &self,
-        residents: &Residents<'_, '_>,
+        ingresses: &HostIngresses<'_, '_>,
         claims: &PathClaims<'a>,
         found: &mut Vec<Diagnostic>,
     ) -> Reservations {
@@ -26,17 +26,17 @@ impl<'a> Hosts<'a> {
             pattern: self.pattern_of(key, claim),
             holder: &claim.set.owner,
         });
-        residents.ownership().map(|ownership| reserve(ownership, held, found)).unwrap_or_default()
+        ingresses.ownership().map(|ownership| reserve(ownership, held, found)).unwrap_or_default()
     }
 
     /// Path map for lookups like those of requests.
     pub(in crate::hosts) fn serving<'c>(
         &self,
-        residents: &Residents<'_, '_>,
+        ingresses: &HostIngresses<'_, '_>,
         claims: &'c PathClaims<'a>,
     ) -> PathMap<&'c PathClaim<'a>> {
         let entries = claims.iter().map(|((kind, path), claim)| (*kind, path.clone(), claim));
-        let reservations = self.reservations(residents, claims, &mut Vec::new());
+        let reservations = self.reservations(ingresses, claims, &mut Vec::new());
         let pattern = |text: &str| {
             let (key, claim) = claims.get_key_value(&(PathMatch::Pattern, text.into()))?;
             self.pattern_of(key, claim).cloned()
@@ -52,7 +52,7 @@ pub(super) fn outranks(one: &RouteSet, other: &RouteSet) -> bool {
 
 /// Gives `/` to a default backend or a redirect, unless a rule of its namespace or an older rule has that path.
 pub(in crate::hosts) fn claim_rest<'a>(
-    residents: &Residents<'_, '_>,
+    ingresses: &HostIngresses<'_, '_>,
     claims: &mut PathClaims<'a>,
     claim: PathClaim<'a>,
     found: &mut Vec<Diagnostic>,
@@ -61,17 +61,17 @@ pub(in crate::hosts) fn claim_rest<'a>(
     if claims.get(&key).is_none_or(|rival| outranks(set, rival.set))
         && let Some(rival) = claims.insert(key, claim)
     {
-        report_lost(residents, &rival, set, found);
+        report_lost(ingresses, &rival, set, found);
     }
 }
 
 /// Removes the paths that differ from an older one of another namespace only in their type or in a final slash.
 pub(super) fn remove_respellings(
-    residents: &Residents<'_, '_>,
+    ingresses: &HostIngresses<'_, '_>,
     claims: &mut PathClaims<'_>,
     found: &mut Vec<Diagnostic>,
 ) {
-    if residents.guests().next().is_none() {
+    if ingresses.guests().next().is_none() {
         return;
     }
     let stem =
@@ -89,9 +89,9 @@ pub(super) fn remove_respellings(
             return true;
         };
         if key.1 == *path {
-            report_taken(residents, claim, winner, found);
+            report_taken(ingresses, claim, winner, found);
         } else {
-            report_lost(residents, claim, winner, found);
+            report_lost(ingresses, claim, winner, found);
         }
         false
     });
@@ -99,32 +99,32 @@ pub(super) fn remove_respellings(
 
 /// Reports a path that `winner` has in the same spelling, which the webhook denies.
 pub(super) fn report_taken(
-    residents: &Residents<'_, '_>,
+    ingresses: &HostIngresses<'_, '_>,
     lost: &PathClaim<'_>,
     winner: &RouteSet,
     found: &mut Vec<Diagnostic>,
 ) {
     let Claimed::Rule(rule) = lost.claimed else { return };
-    found.push(path_conflict(lost.set, rule, residents.host, winner));
-    if residents.is_guest(lost.set) && outranks(winner, lost.set) {
-        report_lost(residents, lost, winner, found);
+    found.push(path_conflict(lost.set, rule, ingresses.host, winner));
+    if ingresses.is_guest(lost.set) && outranks(winner, lost.set) {
+        report_lost(ingresses, lost, winner, found);
     }
 }
 
 fn report_lost(
-    residents: &Residents<'_, '_>,
+    ingresses: &HostIngresses<'_, '_>,
     lost: &PathClaim<'_>,
     winner: &RouteSet,
     found: &mut Vec<Diagnostic>,
 ) {
     let Claimed::Rule(rule) = lost.claimed else { return };
-    if !residents.is_guest(lost.set) {
-        return found.push(path_conflict(lost.set, rule, residents.host, winner));
+    if !ingresses.is_guest(lost.set) {
+        return found.push(path_conflict(lost.set, rule, ingresses.host, winner));
     }
     let consequence = format!(
         "is not served: the older {} already gets the requests for {}. Use a more specific path",
         winner.object(),
         quoted(&rule.path)
     );
-    found.extend(residents.report(lost.set, rule.field.to_string(), Severity::Error, &consequence));
+    found.extend(ingresses.report(lost.set, rule.field.to_string(), Severity::Error, &consequence));
 }

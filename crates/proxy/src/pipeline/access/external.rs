@@ -19,11 +19,11 @@ use portcullis_snapshot::oidc::USER_FIELDS;
 use portcullis_snapshot::subrequests::{Fault, Purpose, is_same_resource};
 use portcullis_telemetry::reasons::Reason;
 
-use super::login_cache::{CacheKey, LoginResponse};
+use super::auth_service_cache::{AuthServiceResponse, CacheKey};
 use super::outcome::{Challenge, Identity, RuleOutcome};
 use super::token;
 use crate::client::body::RequestBody;
-use crate::pipeline::context::{LoginCookies, RequestContext};
+use crate::pipeline::context::{AuthServiceCookies, RequestContext};
 use crate::pipeline::fields::{OutgoingFields, RULE_COST, afford, filled};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
@@ -53,26 +53,26 @@ pub async fn check(
     let of_snippet = run_snippet(request, &matched.route, auth, &mut context.scripted);
     let response = match of_snippet {
         Some(status) => {
-            Refusal::check_work().map(|()| Rc::new(LoginResponse { status, headers: Fields::new() }))
+            Refusal::check_work().map(|()| Rc::new(AuthServiceResponse { status, headers: Fields::new() }))
         }
         None => response_for(request, matched, auth, known, context.scripted.as_deref()).await,
     };
     if let Some(id) = request.subrequest_id() {
         context.record.set_request_id(id);
     }
-    let LoginResponse { status, headers } = &*match response {
+    let AuthServiceResponse { status, headers } = &*match response {
         Ok(response) => response,
         Err(refusal) => return RuleOutcome::Unavailable(refusal),
     };
     let lines =
         |name: &HeaderName| headers.get_all(name).filter(|it| !it.is_empty()).map(Value::owned).collect();
     if headers.contains(SET_COOKIE) {
-        let of_gateway = context.login_cookies.take().map(|it| it.lines).unwrap_or_default();
-        let cookies = LoginCookies {
+        let of_gateway = context.auth_service_cookies.take().map(|it| it.lines).unwrap_or_default();
+        let cookies = AuthServiceCookies {
             lines: [of_gateway, lines(&SET_COOKIE)].concat(),
             for_all_statuses: auth.always_set_cookie,
         };
-        context.login_cookies = Some(Box::new(cookies));
+        context.auth_service_cookies = Some(Box::new(cookies));
     }
     // nginx reads the variables in the subrequest, whose response is that of the service.
     let service = of_snippet.is_none().then_some(Upstream { status: *status, address: None, duration: None });
@@ -130,9 +130,9 @@ async fn response_for(
     auth: &ExternalAuth,
     known: &Known,
     scripted: Option<&Scripted>,
-) -> Result<Rc<LoginResponse>, Box<Refusal>> {
+) -> Result<Rc<AuthServiceResponse>, Box<Refusal>> {
     let connection = request.visitor().connection;
-    let (cache, deadlines) = (&connection.pipeline.login_cache, &connection.pipeline.worker.deadlines);
+    let (cache, deadlines) = (&connection.pipeline.auth_service_cache, &connection.pipeline.worker.deadlines);
     let values = scripted::values(scripted, request, Some(&matched.route));
     let url = url_for(request, auth, scripted, &values)?;
     let route = scripted.and_then(|scripted| scripted.base.as_ref()).unwrap_or(&matched.route);
@@ -154,11 +154,11 @@ async fn response_for(
             // The query can contain credentials of the client.
             let (host, path) = (url.host().unwrap_or_default(), url.path());
             tracing::debug!(client = %connection.peer, host, path, %error, "authentication service failed");
-            return Ok(Rc::new(LoginResponse { status: status_for(&error)?, headers: Fields::new() }));
+            return Ok(Rc::new(AuthServiceResponse { status: status_for(&error)?, headers: Fields::new() }));
         }
     };
     Refusal::check_work()?;
-    let response = Rc::new(LoginResponse { status: head.status, headers: head.headers });
+    let response = Rc::new(AuthServiceResponse { status: head.status, headers: head.headers });
     if let Some((key, rules)) = key.zip(auth.cache.as_ref()) {
         cache.put(key, rules, &response, request.headers(), deadlines.now());
     }

@@ -10,7 +10,7 @@ use http::header::CONNECTION;
 use http::{Request, Response};
 use http_body_util::Full;
 use portcullis_base::http_exchange::{ExchangeError, response};
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::{self, ConnectError, Connection, ProxyError, Rules};
 use portcullis_snapshot::providers::Provider;
 use portcullis_tls::client::{Alpn, ClientTls, ClientTlsError, Roots, RootsError};
@@ -73,7 +73,7 @@ async fn exchange(
     request: Request<Bytes>,
 ) -> Result<Response<Bytes>, FetchError> {
     let (head, body) = request.into_parts();
-    let url = ResponderUrl::parse_trusted(&head.uri.to_string()).map_err(|_| FetchError::Url)?;
+    let url = HttpUrl::parse_trusted(&head.uri.to_string()).map_err(|_| FetchError::Url)?;
     let connection = connect(upstream, provider, &url).await?;
     let request = connection.request(head.method, &url.path).header(CONNECTION, "close");
     let mut request = request.body(Full::new(body)).map_err(|_| FetchError::Url)?;
@@ -86,11 +86,7 @@ async fn exchange(
     Ok(response(stream, request, MAX_BODY).await?)
 }
 
-async fn connect(
-    upstream: &Upstream,
-    provider: &Provider,
-    url: &ResponderUrl,
-) -> Result<Connection, FetchError> {
+async fn connect(upstream: &Upstream, provider: &Provider, url: &HttpUrl) -> Result<Connection, FetchError> {
     let connection = match upstream.permitted_addresses(&url.host(), url.port, &provider.namespace).await {
         None => outgoing::connect(url, Rules::TRUSTED).await,
         Some(Ok(addresses)) => outgoing::connect_to(url, addresses).await,

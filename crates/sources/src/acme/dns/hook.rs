@@ -7,7 +7,7 @@ use anyhow::{Context, anyhow, ensure};
 use hickory_proto::rr::Name;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::text;
 use serde::Deserialize;
 use serde_json::json;
@@ -39,7 +39,7 @@ impl Hook {
 
     /// The files are read for each change, so that they can be rotated without a restart.
     fn client(&self) -> anyhow::Result<(Endpoint, HeaderMap)> {
-        let url = ResponderUrl::parse_trusted(&self.url).context("url")?;
+        let url = HttpUrl::parse_trusted(&self.url).context("url")?;
         ensure!(!url.path.contains('?'), "url: must not have a query: use authorization-file for a token");
         let mut headers =
             HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);

@@ -232,7 +232,7 @@ impl Tree {
     fn forget(&mut self, place: &Arc<Place>) {
         self.schedule.forget(place);
         self.stale.remove(place);
-        self.again.extend(self.halves.set(place, None));
+        self.again.extend(self.unpaired.set(place, None));
         self.folders.remove(place);
         self.note_unknown(place, &[]);
         if let Some(known) = self.units.remove(place) {

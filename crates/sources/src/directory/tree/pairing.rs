@@ -8,9 +8,9 @@ use portcullis_certs::keys::{CaCertificate, FileContents, KeyPairError, Part};
 use portcullis_store::Event;
 
 use super::super::diagnostics::file_error;
-use super::super::halves::Half;
 use super::super::read::{self, Contents, FileProblem, ReadError, Stamps};
 use super::super::unit::is_ca_bundle;
+use super::super::unpaired_files::Half;
 use super::{Place, Tree};
 
 pub(super) enum Read {
@@ -31,7 +31,7 @@ impl Tree {
         if let Some(file) = file {
             return Ok((self.read_single(place, file)?, stamps));
         }
-        self.again.extend(self.halves.set(place, None));
+        self.again.extend(self.unpaired.set(place, None));
         read::read(unit).map(|(contents, stamps)| (Read::Contents(contents), stamps))
     }
 
@@ -46,14 +46,14 @@ impl Tree {
             return Ok(Read::NoSecret(None));
         }
         let half = Half { file: file.to_owned(), contents: FileContents::of(&bytes) };
-        self.again.extend(self.halves.set(place, Some(half.clone())));
+        self.again.extend(self.unpaired.set(place, Some(half.clone())));
         let had_pair = self.units.get(place).is_some_and(|known| !known.objects.is_empty());
         // Other extensions are also common for CA bundles and DH parameters.
         let expects_pair = had_pair
             || file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("crt"))
             || file != *place.unit.path;
         let failed = |problem| Err(ReadError { file: file.to_owned(), problem });
-        match (half.contents, self.halves.counterpart(&half)) {
+        match (half.contents, self.unpaired.counterpart(&half)) {
             (FileContents::Both, _) => Ok(Read::Contents([bytes.clone(), bytes])),
             (FileContents::Pkcs12, _) if !expects_pair => {
                 let error = KeyPairError::Pkcs12(Part::Certificate);
@@ -62,7 +62,7 @@ impl Tree {
             }
             (FileContents::Key(_), Some(_)) => Ok(Read::NoSecret(None)),
             (FileContents::Key(_), None) => failed(FileProblem::CertificateMissing),
-            (FileContents::Certificates { .. }, Some(key)) => match self.halves.superseding(&half) {
+            (FileContents::Certificates { .. }, Some(key)) => match self.unpaired.superseding(&half) {
                 Some(other) => Ok(unused(&format!("{} has the same certificate", other.display()))),
                 None => match read::read_file(key) {
                     Err(error) if error.is_absence() => failed(FileProblem::KeyMissing),

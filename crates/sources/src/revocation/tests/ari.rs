@@ -1,4 +1,4 @@
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -10,7 +10,7 @@ const DIRECTORY: &str = "https://ca.example/directory";
 
 fn settings() -> Settings {
     let urls = [("Corp", DIRECTORY), ("C", "https://shorter.example/")];
-    let ari_directories = urls.map(|(name, url)| (name.into(), ResponderUrl::parse(url).unwrap())).into();
+    let ari_directories = urls.map(|(name, url)| (name.into(), HttpUrl::parse(url).unwrap())).into();
     Settings { ari_directories, ..Settings::default() }
 }
 

@@ -1,6 +1,6 @@
 use std::sync::atomic::Ordering;
 
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use portcullis_certs::revocation::Revocation;
 use portcullis_certs::revocation::testing::UnsignedList;
 
@@ -154,7 +154,7 @@ async fn switches_and_overrides_apply_at_runtime() {
             );
             assert_eq!((bench.after(DAY).await, bench.verdict(&certificate)), (vec![], Verdict::Unchecked));
         }
-        let overrides = [(URL.into(), ResponderUrl::parse("http://mirror.example/a").unwrap())].into();
+        let overrides = [(URL.into(), HttpUrl::parse("http://mirror.example/a").unwrap())].into();
         bench.set(&on, OcspSettings { overrides, ..OcspSettings::default() });
         bench.after(1).await;
         assert_eq!(bench.error(&certificate), "http://mirror.example/a: HTTP status 404 Not Found");

@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use portcullis_base::http_exchange::ExchangeError;
-use portcullis_base::names::responder::ResponderUrl;
+use portcullis_base::names::http_url::HttpUrl;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -12,7 +12,7 @@ const MAX_BODY: usize = 100_000;
 
 fn request(listener: &TcpListener, trusted: bool, timeout: Duration) -> Get {
     Get {
-        url: ResponderUrl::parse(&format!("http://{}/", listener.local_addr().unwrap())).unwrap(),
+        url: HttpUrl::parse(&format!("http://{}/", listener.local_addr().unwrap())).unwrap(),
         trusted,
         header: None,
         roots: Vec::new(),

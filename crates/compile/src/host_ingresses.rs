@@ -19,7 +19,7 @@ use aliases::Aliases;
 type Sets<'a> = Vec<&'a Arc<RouteSet>>;
 
 /// All lists are sorted, the oldest first.
-pub(super) struct Residents<'a, 'h> {
+pub(super) struct HostIngresses<'a, 'h> {
     pub host: &'h HostPattern,
     /// Its namespace owns the host. `None` if no Ingress claims the host.
     pub oldest: Option<&'a Arc<RouteSet>>,
@@ -40,7 +40,7 @@ pub(super) struct Residents<'a, 'h> {
     without_room: HashSet<&'a str>,
 }
 
-impl<'a, 'h> Residents<'a, 'h> {
+impl<'a, 'h> HostIngresses<'a, 'h> {
     pub fn of(store: &'a Store, classes: &Classes<'_>, settings: &Settings, host: &'h HostPattern) -> Self {
         let served = |host| store.routes_for(host).into_iter().filter(|set| classes.serves(set));
         let (mut canaries, mut sets): (Sets<'a>, Sets<'a>) = served(host).partition(|set| set.is_canary());

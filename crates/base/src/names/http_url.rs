@@ -46,7 +46,7 @@ pub enum ResponderHost {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResponderUrl {
+pub struct HttpUrl {
     pub https: bool,
     pub host: ResponderHost,
     pub port: u16,
@@ -54,7 +54,7 @@ pub struct ResponderUrl {
     pub path: String,
 }
 
-impl ResponderUrl {
+impl HttpUrl {
     /// For a URL that a tenant controls.
     pub fn parse(url: &str) -> Result<Self, UrlError> {
         let url = Self::parse_trusted(url)?;
@@ -120,7 +120,7 @@ impl ResponderUrl {
     }
 }
 
-impl fmt::Display for ResponderUrl {
+impl fmt::Display for HttpUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.origin(), self.path)
     }
@@ -199,7 +199,7 @@ mod tests {
             ("http://[2001:db8::1]/o", "http://[2001:db8::1]/o"),
             ("https://[::1]:8443/o", "https://[::1]:8443/o"),
         ] {
-            assert_eq!(ResponderUrl::parse(url).unwrap().to_string(), canonical, "{url}");
+            assert_eq!(HttpUrl::parse(url).unwrap().to_string(), canonical, "{url}");
         }
     }
 
@@ -243,20 +243,20 @@ mod tests {
             ("http://h\\@x/", UrlError::Characters),
             ("http://h\u{e4}/", UrlError::Characters),
         ] {
-            assert_eq!(ResponderUrl::parse(url), Err(error), "{url}");
+            assert_eq!(HttpUrl::parse(url), Err(error), "{url}");
         }
     }
 
     #[test]
     fn the_operator_may_use_any_port() {
-        assert_eq!(ResponderUrl::parse_trusted("https://ca.test:444/").map(|url| url.port), Ok(444));
+        assert_eq!(HttpUrl::parse_trusted("https://ca.test:444/").map(|url| url.port), Ok(444));
     }
 
     proptest! {
         #[test]
         fn accepted_urls_have_a_canonical_form(url in "(https?://)?[ -~]{0,40}") {
-            if let Ok(target) = ResponderUrl::parse(&url) {
-                prop_assert_eq!(ResponderUrl::parse(&target.to_string()), Ok(target));
+            if let Ok(target) = HttpUrl::parse(&url) {
+                prop_assert_eq!(HttpUrl::parse(&target.to_string()), Ok(target));
             }
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Only the owner of a host defines its aliases, and of its route sets only the oldest one with aliases. If several
 //! hosts request the same alias, the host of the oldest route set gets it, as in ingress-nginx. Whether the alias is
-//! used also depends on the other claims to its name: see [`Residents`].
+//! used also depends on the other claims to its name: see [`HostIngresses`].
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use portcullis_store::budget::MAX_ROUTES;
 use portcullis_store::routes::{RouteSet, Rule};
 use portcullis_store::{Store, annotations};
 
-use super::Residents;
+use super::HostIngresses;
 use crate::classes::Classes;
 use crate::ownership::Ownership;
 
@@ -41,14 +41,14 @@ impl<'a> Aliases<'a, '_> {
         })
     }
 
-    /// Reports requests for the host of `residents` as an alias that have no effect.
-    pub fn diagnose(self, residents: &Residents<'_, '_>, settings: &Settings) -> Vec<Diagnostic> {
-        let alias = residents.host;
+    /// Reports requests for the host of `ingresses` as an alias that have no effect.
+    pub fn diagnose(self, ingresses: &HostIngresses<'_, '_>, settings: &Settings) -> Vec<Diagnostic> {
+        let alias = ingresses.host;
         let conflict = |set: &Arc<RouteSet>| {
             let field = annotations::field_in(set, ANNOTATION, settings);
             let first = set.named_hosts().next();
             // Two objects with the same alias for the same host.
-            if residents.origin.is_some_and(|origin| set.has_host(origin)) {
+            if ingresses.origin.is_some_and(|origin| set.has_host(origin)) {
                 return Vec::new();
             }
             let foreign =
@@ -58,15 +58,15 @@ impl<'a> Aliases<'a, '_> {
                 let ownership = Ownership { host, oldest: &oldest.owner };
                 return ownership.report(set.object(), field, Severity::Warning, &consequence).into();
             }
-            if residents.is_guest(set) {
-                return residents.report(
+            if ingresses.is_guest(set) {
+                return ingresses.report(
                     set,
                     field,
                     Severity::Warning,
                     "has no effect there: remove the name",
                 );
             }
-            let with_rules = residents.own().find(|set| set.has_host(alias) && !set.index.is_solver);
+            let with_rules = ingresses.own().find(|set| set.has_host(alias) && !set.index.is_solver);
             let why = match (with_rules, self.request(alias), first) {
                 (Some(other), ..) => format!("Ingress {} has rules for this host", other.name()),
                 (_, Some((host, other)), _) => format!("Ingress {} uses it for host {host}", other.name()),

@@ -19,7 +19,7 @@ pub struct Half {
 }
 
 #[derive(Default)]
-pub struct Halves {
+pub struct UnpairedFiles {
     by_unit: AHashMap<Arc<Place>, Half>,
     by_key: AHashMap<(PathBuf, KeyId), BTreeSet<Arc<Place>>>,
 }
@@ -30,7 +30,7 @@ impl Half {
     }
 }
 
-impl Halves {
+impl UnpairedFiles {
     /// Adds, replaces or removes the half of `place`. Returns the other units whose match may have changed.
     pub fn set(&mut self, place: &Arc<Place>, half: Option<Half>) -> Vec<Arc<Place>> {
         let mut affected = Vec::new();

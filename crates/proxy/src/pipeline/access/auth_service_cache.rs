@@ -21,7 +21,7 @@ const MAX_ENTRIES: usize = 4096;
 /// For the header fields of all entries, in bytes.
 const MAX_SIZE: usize = 32 << 20;
 
-pub struct LoginResponse {
+pub struct AuthServiceResponse {
     pub status: StatusCode,
     pub headers: Fields,
 }
@@ -70,12 +70,12 @@ fn digest_of<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Option<Digest> {
 }
 
 #[derive(Default)]
-pub struct LoginCache {
+pub struct AuthServiceCache {
     entries: RefCell<BoundedMap<Digest, Entry, MAX_SIZE>>,
 }
 
 struct Entry {
-    response: Rc<LoginResponse>,
+    response: Rc<AuthServiceResponse>,
     /// Of the request fields that `Vary` names.
     variant: Option<Digest>,
     since: Tick,
@@ -83,8 +83,8 @@ struct Entry {
     _route: Weak<Route>,
 }
 
-impl LoginCache {
-    pub fn get(&self, key: &CacheKey, request: &Fields, now: Tick) -> Option<Rc<LoginResponse>> {
+impl AuthServiceCache {
+    pub fn get(&self, key: &CacheKey, request: &Fields, now: Tick) -> Option<Rc<AuthServiceResponse>> {
         let entries = self.entries.borrow();
         let entry = entries.get(&key.digest).filter(|entry| entry.is_fresh(now))?;
         (entry.variant == variant(&entry.response.headers, request)).then(|| entry.response.clone())
@@ -95,7 +95,7 @@ impl LoginCache {
         &self,
         key: CacheKey,
         rules: &AuthCache,
-        response: &LoginResponse,
+        response: &AuthServiceResponse,
         request: &Fields,
         now: Tick,
     ) {
@@ -108,7 +108,7 @@ impl LoginCache {
         let headers: Fields = response.headers.iter().collect();
         let size: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         let variant = variant(&headers, request);
-        let response = Rc::new(LoginResponse { status: response.status, headers });
+        let response = Rc::new(AuthServiceResponse { status: response.status, headers });
         let entry = Entry { response, variant, since: now, lifetime, _route: key.route };
         let size = size.max(MAX_SIZE / MAX_ENTRIES);
         self.entries.borrow_mut().insert(key.digest, entry, size, |it| !it.is_fresh(now));
@@ -180,14 +180,14 @@ mod tests {
         CacheKey { digest: digest_of([&number.to_ne_bytes()[..]].into_iter()).unwrap(), route: Weak::new() }
     }
 
-    fn put(cache: &LoginCache, number: usize, response: &str, request: &str) {
+    fn put(cache: &AuthServiceCache, number: usize, response: &str, request: &str) {
         let lifetimes = [(StatusCode::OK, Duration::from_secs(300))].into();
         let rules = AuthCache { key: RequestText::literal("a"), lifetimes };
-        let response = LoginResponse { status: StatusCode::OK, headers: headers(response) };
+        let response = AuthServiceResponse { status: StatusCode::OK, headers: headers(response) };
         cache.put(key(number), &rules, &response, &headers(request), Tick::default());
     }
 
-    fn has(cache: &LoginCache, number: usize, request: &str) -> bool {
+    fn has(cache: &AuthServiceCache, number: usize, request: &str) -> bool {
         cache.get(&key(number), &headers(request), Tick::default()).is_some()
     }
 
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn an_entry_is_for_its_variant() {
-        let cache = LoginCache::default();
+        let cache = AuthServiceCache::default();
         put(&cache, 0, "Vary: X-A, X-B", "X-A: 1");
         assert!(has(&cache, 0, "X-A: 1\nX-C: 3"));
         for request in ["", "X-A: 2", "X-B: 1", "X-A: 1\nX-A: 1"] {
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn holds_many_large_tokens_but_no_more_than_its_limits() {
-        let (cache, token) = (LoginCache::default(), format!("Authorization: {}", "a".repeat(8000)));
+        let (cache, token) = (AuthServiceCache::default(), format!("Authorization: {}", "a".repeat(8000)));
         (0..MAX_ENTRIES).for_each(|number| put(&cache, number, &token, ""));
         assert!((0..MAX_ENTRIES).all(|number| has(&cache, number, "")));
         put(&cache, MAX_ENTRIES, "", "");
