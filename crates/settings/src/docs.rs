@@ -14,7 +14,7 @@ use super::{Class, Settings};
 const INTRODUCTION: &str = "\
 # Settings
 
-<!-- Generated from the table in crates/settings/src/schema.rs: cargo xtask generate pages -->
+<!-- Generated from the tables in crates/settings/src/schema/: cargo xtask generate pages -->
 
 Settings can be set by flags of `portcullis serve`, by environment variables, in the settings file (`--settings FILE`)
 or in the ConfigMap of the setting `configmap`, in this order of precedence. Not every setting has a flag. The

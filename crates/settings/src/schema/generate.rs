@@ -1,7 +1,28 @@
 //! Generates the `Settings` struct, its defaults, `FIELDS` and the comparison of settings from the table.
 
-/// Syntax of a row: documentation, `name: type = default, class, unit, example;`.
+/// Keeps the rows of a topic until [`settings`] asks for them. Syntax of a row: documentation,
+/// `name: type = default, class, unit, example;`.
+macro_rules! topic {
+    ($($rows:tt)+) => {
+        macro_rules! add_rows {
+            ($topics:tt $earlier:tt) => { settings! { $topics $earlier [$($rows)+] } };
+        }
+        pub(super) use add_rows;
+    };
+}
+pub(super) use topic;
+
+/// Joins the rows of the named topics into one [`table`].
 macro_rules! settings {
+    ($($topics:ident),+) => { settings! { [$($topics)+] [] [] } };
+    ([$next:ident $($topics:ident)*] [$($earlier:tt)*] [$($rows:tt)*]) => {
+        $next::add_rows! { [$($topics)*] [$($earlier)* $($rows)*] }
+    };
+    ([] [$($earlier:tt)*] [$($rows:tt)*]) => { table! { $($earlier)* $($rows)* } };
+}
+pub(super) use settings;
+
+macro_rules! table {
     ($(
         $(#[doc = $doc:literal])+
         $field:ident: $type:ty = $default:expr,
@@ -64,4 +85,4 @@ macro_rules! settings {
         }
     };
 }
-pub(super) use settings;
+pub(super) use table;
