@@ -10,10 +10,11 @@ mod ingress_hosts;
 pub mod kubernetes;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
+pub mod trust_bundle;
 
 use portcullis_base::names::object::ObjectName;
 
-use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
+use self::trust_bundle::ClusterTrustBundle;
 
 pub use self::ingress_hosts::{CertificateRequest, IngressHosts};
 pub use portcullis_store::objects::Namespace;

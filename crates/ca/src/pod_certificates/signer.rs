@@ -16,13 +16,14 @@ use super::PodCertificateOptions;
 use super::ledger::{self, Ledger};
 use super::request::{Answer, Request, SignError};
 use super::schedule::Schedule;
-use super::trust_bundle::{ClusterTrustBundle, OWNER, Tenure};
+use super::trust_bundle::Tenure;
 use crate::authority::Authority;
 use crate::certificate::Certificate;
 use crate::metrics::PodCertificateMetrics;
 use crate::ownership::are_unrelated;
 use crate::store::StoreError;
 use crate::store::kubernetes::signer_store::SignerStore;
+use crate::store::trust_bundle::{ClusterTrustBundle, OWNER};
 
 /// Concurrent writes of answers.
 const CONCURRENCY: usize = 16;

@@ -2,31 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use portcullis_kube::ApiObject;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::{SignerName, timestamp};
 use crate::bundle::RootBundle;
+use crate::store::trust_bundle::{ClusterTrustBundle, OWNER, PUBLISHED};
 
-/// Installations with the same storage namespace share root and leader, so it identifies the writer.
-pub const OWNER: &str = "ca.portcullis.dev/storage-namespace";
-/// When the roots last changed.
-const PUBLISHED: &str = "ca.portcullis.dev/published";
 /// The time that the owner has to restore its bundle, which covers a change of its leader.
 const RESTORE_PERIOD: Duration = Duration::from_secs(60);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterTrustBundle {
-    /// The annotation [`OWNER`].
-    pub owner: Option<String>,
-    pub pem: String,
-    /// `None` if an earlier release wrote the roots.
-    pub published: Option<OffsetDateTime>,
-    /// `None` if the object is not stored yet.
-    pub version: Option<String>,
-}
 
 impl ClusterTrustBundle {
     /// Omits roots without `CA:TRUE`, for which the API server would reject the whole object.
@@ -46,18 +30,6 @@ impl ClusterTrustBundle {
 
     pub fn roots(&self) -> RootBundle {
         RootBundle::from_pem_lossy(self.pem.as_bytes())
-    }
-
-    pub fn decode(object: &ApiObject<'_>) -> Self {
-        Self {
-            owner: object.document.text_at(["metadata", "annotations", OWNER]).map(str::to_owned),
-            pem: object.document.text_at(["spec", "trustBundle"]).unwrap_or_default().to_owned(),
-            published: object
-                .document
-                .text_at(["metadata", "annotations", PUBLISHED])
-                .and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok()),
-            version: Some(object.version().to_owned()),
-        }
     }
 
     /// The object to create, or a merge patch for exactly this version.

@@ -5,7 +5,7 @@ use portcullis_base::names::object::ObjectName;
 use super::directory::DirectoryStore;
 use super::kubernetes::{KubernetesStore, WatchOptions};
 use super::{Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret, StoreError};
-use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
+use crate::store::trust_bundle::ClusterTrustBundle;
 
 #[derive(Clone)]
 pub enum AnyStore {

@@ -28,7 +28,7 @@ use super::{
     Account, Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
     ResourceVersion, StoreError, documents,
 };
-use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
+use crate::store::trust_bundle::ClusterTrustBundle;
 use crate::{accounts, distribution, hosts, plugged_in, roots};
 
 const JSON: &str = "application/json";

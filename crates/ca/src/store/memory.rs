@@ -10,7 +10,7 @@ use super::{
     ResourceVersion, StoreError,
 };
 use crate::hosts;
-use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
+use crate::store::trust_bundle::ClusterTrustBundle;
 
 #[derive(Default)]
 pub struct Contents {

@@ -2,10 +2,10 @@ use super::*;
 use crate::bundle::RootBundle;
 use crate::distribution::RootConfigMaps;
 use crate::fixtures::{HOUR, NOW, TestCa, ca_params, hours, self_signed};
-use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
 use crate::roots::{RootOptions, rollover};
 use crate::store::RawConfigMap;
 use crate::store::memory::MemoryStore;
+use crate::store::trust_bundle::ClusterTrustBundle;
 
 fn signer() -> SignerName {
     "example.com/pods".parse().unwrap()

@@ -18,7 +18,7 @@ use super::{JSON, KubernetesStore, Watches};
 use crate::pod_certificates::SignerName;
 use crate::pod_certificates::ledger::{self, Ledger};
 use crate::pod_certificates::request::Request;
-use crate::pod_certificates::trust_bundle::ClusterTrustBundle;
+use crate::store::trust_bundle::ClusterTrustBundle;
 use crate::store::{CaStore, Namespace, RawConfigMap, StoreError};
 
 const MERGE_PATCH: &str = "application/merge-patch+json";
