@@ -74,7 +74,8 @@ fn refusing_once() -> SocketAddr {
 #[tokio::test]
 async fn a_refused_request_is_sent_again_with_a_body_of_up_to_64_kib() {
     let gateway = Gateway::in_front_of(refusing_once(), &[GRPC], &["use-http3: true"]);
-    for length in [1, 20_000, MAX_KEPT, MAX_KEPT + 1] {
+    // The piece that was read last does not count, because it may not have been sent.
+    for length in [1, 20_000, MAX_KEPT, 8 * MAX_KEPT] {
         let (body, path) = (text(length), |client| format!("/{client}/{length}"));
         let (first, rest) = body.split_at(1);
         let chunks = [first, rest].into_iter().filter(|it| !it.is_empty());

@@ -120,8 +120,8 @@ struct Attempt<'a> {
     policy: &'a RoutePolicy,
     /// For an idle HTTP/1.1 connection. `None` requires a new one.
     check: Option<IdleCheck>,
-    /// Earlier attempts that a graceful GOAWAY has left unprocessed.
-    handovers: u32,
+    /// See [`Attempts::too_late`].
+    too_late: u32,
     patience: Patience<'a>,
 }
 
@@ -251,8 +251,8 @@ impl Upstream {
             };
             let timeouts = Timeouts { send: policy.send_timeout, read: policy.read_timeout };
             let patience = Patience { timeouts, health: choice.health(), may_move };
-            let handovers = tried.handovers;
-            let attempt = Attempt { pools, key: &key, choice: &choice, policy, check, handovers, patience };
+            let too_late = tried.too_late;
+            let attempt = Attempt { pools, key: &key, choice: &choice, policy, check, too_late, patience };
             let (delay, newer) = {
                 let waiting = Waiting::start(&choice, &self.deadlines);
                 let outcome = match (retries.rule, key.protocol) {
@@ -387,7 +387,7 @@ impl Upstream {
         head: OutgoingHead<'_>,
         body: AttemptBody<B>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        let &Attempt { pools, key, choice, policy, handovers, .. } = attempt;
+        let &Attempt { pools, key, choice, policy, too_late, .. } = attempt;
         body.keep_unsent();
         let length = match body.size_hint().exact() {
             // gRPC calls state no length, but most arrive whole. Reading a body would send `100 Continue`.
@@ -403,7 +403,7 @@ impl Upstream {
         };
         let size = http2::HeadSize::of(head.parts);
         // A backend may take only a few requests on each connection, so each repetition moves to the front of one.
-        let position = if handovers < 2 { u32::MAX } else { 128_u32.checked_shr(handovers).unwrap_or(0) };
+        let position = if too_late < 2 { u32::MAX } else { 128_u32.checked_shr(too_late).unwrap_or(0) };
         let may_use =
             |open: &SharedConnection| size.is_safe(open.max_header_list()) && open.streams() <= position;
         let connect = async || {

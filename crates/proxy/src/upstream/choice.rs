@@ -76,6 +76,8 @@ pub struct Attempts {
     pub rule_retries: u32,
     /// Attempts that ended with a graceful GOAWAY, which are not among the `tries`.
     pub handovers: u32,
+    /// Those of the `handovers` at which the backend accepted earlier requests.
+    pub too_late: u32,
     is_relayed: bool,
 }
 

@@ -118,8 +118,14 @@ impl UpstreamError {
 
     /// Whether a backend has ended a used connection in order, before it accepted this request.
     pub fn is_handover(&self) -> bool {
-        let is_graceful = matches!(self.http2_cause(), Some(Http2Error::GoAway(ErrorCode::NO_ERROR)));
+        let is_graceful =
+            matches!(self.http2_cause(), Some(Http2Error::GoAway { code: ErrorCode::NO_ERROR, .. }));
         self.is_stale && self.retry == Retry::Safe && is_graceful
+    }
+
+    /// Whether the backend has accepted earlier requests of the connection that it ends.
+    pub fn came_too_late(&self) -> bool {
+        matches!(self.http2_cause(), Some(Http2Error::GoAway { covers_others: true, .. }))
     }
 
     /// Marks the end of a connection as stale, if the connection was reused.

@@ -125,8 +125,11 @@ impl<'a> Retries<'a> {
         tried: &mut Attempts,
         elapsed: Duration,
     ) -> Option<Duration> {
-        if matches!(failure, Failure::Error(error) if error.is_handover()) && tried.handovers < MAX_HANDOVERS
+        if let Failure::Error(error) = failure
+            && error.is_handover()
+            && tried.handovers < MAX_HANDOVERS
         {
+            tried.too_late += u32::from(error.came_too_late());
             (tried.tries, tried.handovers) = (tried.tries.saturating_sub(1), tried.handovers + 1);
             tried.next = NextEndpoint::Same;
             return Some(Duration::ZERO);

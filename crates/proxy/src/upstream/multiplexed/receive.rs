@@ -99,7 +99,7 @@ impl Receiver {
                 let code = payload.get(4..8).and_then(frame::number).filter(|_| head.stream == 0);
                 let (last, code) =
                     frame::stream_id(payload).zip(code).ok_or(Violation::size("invalid GOAWAY"))?;
-                state.fail_after(last, Http2Error::GoAway(ErrorCode(code)));
+                state.fail_after(last, Http2Error::GoAway { code: ErrorCode(code), covers_others: last > 0 });
                 Ok(())
             }
             frame::WINDOW_UPDATE => window_update(head, payload, state),

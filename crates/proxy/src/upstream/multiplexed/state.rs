@@ -80,7 +80,7 @@ impl ClientState {
         let (id, flags) = (self.next_id, if is_complete { frame::END_STREAM } else { 0 });
         self.next_id += 2;
         if self.next_id > MAX_STREAM_ID {
-            self.refusal = Some(Http2Error::GoAway(ErrorCode::NO_ERROR));
+            self.refusal = Some(Http2Error::GoAway { code: ErrorCode::NO_ERROR, covers_others: true });
         }
         self.output.headers(flags, id, |text| encode(&mut self.encoder, text));
         let key = self.streams.insert(Stream::new(id, method, is_complete, self.window));
