@@ -7,7 +7,7 @@ use portcullis_base::backoff::{Backoff, with_jitter};
 
 use super::ApiError;
 
-/// Low, because the gateway must be up to date within 5 s after an outage.
+/// Short, because the gateway must be up to date within 5 s after an outage.
 const PAUSE: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// For missing permissions and resource types, which only an administrator can add.
 const REFUSED: Duration = Duration::from_secs(5);

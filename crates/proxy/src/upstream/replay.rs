@@ -13,7 +13,8 @@ use super::pieces::Pieces;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::upload_body::UploadBody;
 
-/// A request is not sent again after more bytes of its body were read, unless that is buffered completely.
+/// A request is not sent again after more bytes of its body were read, unless that is buffered completely. Towards
+/// HTTP/2 backends, the last piece does not count.
 pub const MAX_KEPT: usize = 64 << 10;
 /// [`AttemptBody::read_ahead`] stops after this many bytes.
 const READ_AHEAD: usize = 16 << 10;
