@@ -46,8 +46,8 @@ spec:
         args:
         - serve
         - --source=kubernetes
-        - --configmap=portcullis/portcullis
-        - --publish-service=portcullis/portcullis
+        - --configmap=$(POD_NAMESPACE)/portcullis
+        - --publish-service=$(POD_NAMESPACE)/portcullis
         # For probes and Prometheus.
         - "--admin-bind-address=::"
         - --state-dir=/var/lib/portcullis

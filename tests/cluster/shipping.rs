@@ -95,6 +95,11 @@ pub fn expect_restricted(plane: &ControlPlane, template: &Value) {
     assert!(refused.contains("PodSecurity"), "{refused}");
 }
 
+/// An argument or a variable as the kubelet passes it to a pod in the namespace `portcullis`.
+pub fn expanded(text: &str) -> String {
+    text.replace("$(POD_NAMESPACE)", "portcullis")
+}
+
 fn arguments(workload: &Value) -> Vec<&str> {
     let arguments = workload["spec"]["template"]["spec"]["containers"][0]["args"].as_array().unwrap();
     let mut arguments = arguments.iter().map(|argument| argument.as_str().unwrap());
@@ -110,7 +115,7 @@ fn run_as_shipped(plane: &ControlPlane, workload: &Value, ports: [u16; 3], unwat
     let replace = |argument: &str| match argument.split_once('=') {
         Some((key @ "--state-dir", _)) => format!("{key}={}", state.path().display()),
         Some((key @ "--admin-bind-address", _)) => format!("{key}=127.0.0.1"),
-        _ => argument.to_owned(),
+        _ => expanded(argument),
     };
     let mut all: Vec<_> = arguments(workload).into_iter().map(replace).collect();
     for (key, port) in ["--http-port", "--https-port", "--admin-port"].into_iter().zip(ports) {
@@ -150,7 +155,7 @@ fn rotate_as_shipped(plane: &ControlPlane, job: &Value) {
     let account = pod["serviceAccountName"].as_str().unwrap();
     let arguments = pod["containers"][0]["args"].as_array().unwrap().iter();
     let output = Command::new(env!("CARGO_BIN_EXE_portcullis"))
-        .args(arguments.map(|argument| argument.as_str().unwrap()))
+        .args(arguments.map(|argument| expanded(argument.as_str().unwrap())))
         .arg(format!("--kubeconfig={}", kubeconfig_of(plane, "portcullis", account).display()))
         .output()
         .unwrap();

@@ -14,10 +14,10 @@ patches:
       value: { name: PORTCULLIS_HBONE_PORT, value: "15008" }
     - op: add
       path: /spec/template/spec/containers/0/env/-
-      value: { name: PORTCULLIS_HBONE_CERTIFICATE, value: "portcullis/istio.portcullis" }
+      value: { name: PORTCULLIS_HBONE_CERTIFICATE, value: "$(POD_NAMESPACE)/istio.portcullis" }
     - op: add
       path: /spec/template/spec/containers/0/env/-
-      value: { name: PORTCULLIS_WAYPOINT_SERVICE, value: "portcullis/portcullis-mesh" }
+      value: { name: PORTCULLIS_WAYPOINT_SERVICE, value: "$(POD_NAMESPACE)/portcullis-mesh" }
     - op: add
       path: /spec/template/spec/containers/0/ports/-
       value: { name: mesh, containerPort: 15443 }

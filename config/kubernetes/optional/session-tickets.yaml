@@ -65,7 +65,10 @@ spec:
           containers:
           - name: rotate
             image: portcullis:0.4.0
-            args: [tickets, rotate, --secret=portcullis/portcullis-session-tickets, --keep=3]
+            args: [tickets, rotate, --secret=$(POD_NAMESPACE)/portcullis-session-tickets, --keep=3]
+            env:
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             resources:
               requests: { cpu: 10m, memory: 32Mi }
             securityContext:

@@ -30,7 +30,7 @@ write_account
 
 step "it serves the certificate of a Secret"
 mapfile -t arguments < <(kubectl --namespace portcullis get deployment portcullis --output json |
-  jq --raw-output '.spec.template.spec.containers[0].args[]')
+  jq --raw-output '.spec.template.spec.containers[0].args[] | sub("[$][(]POD_NAMESPACE[)]"; "portcullis")')
 server=$(kubectl config view --output 'jsonpath={.clusters[0].cluster.server}')
 start_like_a_pod --volume "$work/account:/var/run/secrets/kubernetes.io/serviceaccount:ro" \
   --env KUBERNETES_SERVICE_HOST=127.0.0.1 --env "KUBERNETES_SERVICE_PORT=${server##*:}" \

@@ -13,6 +13,7 @@ use super::{ControlPlane, Gateway, Service, command, json};
 use crate::chart::{helm, rendered};
 use crate::control_plane::GOGC;
 use crate::rights::kubeconfig_of;
+use crate::shipping::expanded;
 
 const CONFIG: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/config");
 
@@ -34,7 +35,8 @@ pub(super) fn start_ca(plane: &ControlPlane) -> Service {
 /// With the variables for the CA and the mesh, on free ports. Also returns the address of the CA and the HBONE port.
 pub(super) fn start_gateway(plane: &ControlPlane) -> (Gateway, String, u16) {
     let (container, kubeconfig) = deployment(plane, "portcullis", "portcullis");
-    let shipped = container["env"].as_array().unwrap().iter();
+    let environment: Vec<Value> = serde_json::from_str(&expanded(&container["env"].to_string())).unwrap();
+    let shipped = environment.iter();
     let mut variables: Vec<_> =
         shipped.filter_map(|it| it["name"].as_str().zip(it["value"].as_str())).collect();
     let ports = ports::free();

@@ -19,6 +19,12 @@ fn chart(flags: &[&str]) -> Objects {
 
 /// Builds an overlay with all workloads and these further components.
 fn kustomization(further_components: &[&str]) -> Objects {
+    let components = [&["config/components/ca"], further_components].concat();
+    build_overlay(json!({"components": components}))
+}
+
+/// Adds the gateway and the CronJob to the `content` of a kustomization file, and builds it.
+fn build_overlay(mut content: Value) -> Objects {
     let overlay = tempfile::tempdir().unwrap();
     symlink(format!("{ROOT}/config"), overlay.path().join("config")).unwrap();
 
@@ -26,8 +32,7 @@ fn kustomization(further_components: &[&str]) -> Objects {
     let tickets = format!("{ROOT}/config/kubernetes/optional/session-tickets.yaml");
     fs::copy(tickets, overlay.path().join("tickets.yaml")).unwrap();
 
-    let components = [&["config/components/ca"], further_components].concat();
-    let content = json!({"resources": ["config/kubernetes", "tickets.yaml"], "components": components});
+    content["resources"] = json!(["config/kubernetes", "tickets.yaml"]);
     fs::write(overlay.path().join("kustomization.yaml"), content.to_string()).unwrap();
     Objects::parse(&shared_plane().kubectl(&["kustomize", overlay.path().to_str().unwrap()]))
 }
@@ -44,6 +49,21 @@ fn pod_templates(objects: &Objects) -> Vec<&Value> {
 fn has_fixed_id(template: &Value) -> bool {
     let text = template.to_string();
     text.contains("runAsUser") || text.contains("runAsGroup")
+}
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn an_overlay_with_another_namespace_refers_to_its_own_objects() {
+    let objects = build_overlay(json!({"namespace": "edge", "components": ["config/components/mesh"]}));
+    let templates = pod_templates(&objects);
+    assert_eq!(templates.len(), 2);
+
+    for template in templates {
+        let container = template["spec"]["containers"][0].to_string();
+        assert!(!container.contains("portcullis/"), "{container}");
+        assert!(container.contains("$(POD_NAMESPACE)/"), "{container}");
+        assert!(container.contains(r#""name":"POD_NAMESPACE""#), "{container}");
+    }
 }
 
 #[test]
