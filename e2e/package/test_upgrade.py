@@ -64,3 +64,10 @@ class Upgrade(InstalledPackage):
 
         run("systemctl start portcullis")
         self.assertIn("until you run: systemctl restart portcullis", run(INSTALL))
+
+    def test_it_respects_the_policy_of_the_machine(self) -> None:
+        run("echo 'exit 101' | install /dev/stdin /usr/sbin/policy-rc.d")
+        self.addCleanup(run, "rm /usr/sbin/policy-rc.d")
+
+        self.assertIn("until you run: systemctl reload portcullis", run(INSTALL))
+        self.assertNotIn("SIGHUP", self.journal())
