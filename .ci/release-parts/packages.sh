@@ -50,6 +50,7 @@ stage_help() {
 
   run_program "$arch" man "$share/man/man1"
   gzip -9n "$share"/man/man1/*.1
+  ln -s portcullis.1.gz "$share/man/man1/kubectl-portcullis.1.gz"
 }
 
 stage_control_files() {
